@@ -105,6 +105,7 @@ class Informer[ObjectT: ReadOnlyObject = Object]:
         self._version = ""
         self._handlers: list[Handler[ObjectT]] = []
         self._initial_list_handlers: list[Handler[ObjectT]] = []
+        self._relist_handlers: list[Callable[[str], object]] = []
         self._indexes: dict[str, tuple[Callable[[ObjectT], Iterable[str]], dict[str, dict[str, None]]]] = {}
         self._synced = asyncio.Event()
         self._complete = asyncio.Event()
@@ -119,6 +120,14 @@ class Informer[ObjectT: ReadOnlyObject = Object]:
         self._handlers.append(handler)
         if not after_sync:
             self._initial_list_handlers.append(handler)
+
+    def on_relist(self, handler: Callable[[str], object]) -> None:
+        """Call `handler(version)` after each list except the first. The cache is current up to that resourceVersion.
+
+        The datastore may have lost writes, as in a restore. If you keep the responses to your writes, discard them
+        here, because they can have a higher resourceVersion than the objects that are stored.
+        """
+        self._relist_handlers.append(handler)
 
     def remove_handler(self, handler: Handler[ObjectT]) -> None:
         self._handlers = [each for each in self._handlers if each != handler]
@@ -224,8 +233,11 @@ class Informer[ObjectT: ReadOnlyObject = Object]:
             self._version = first.version
         else:
             self._version = await self._apply_pages(first, pages)
+        is_relist = self._synced.is_set()
         self._synced.set()
         self._complete.set()
+        for handler in self._relist_handlers if is_relist else ():
+            handler(self._version)
 
     async def _apply_pages(self, page: ListedPage, later_pages: AsyncIterator[ListedPage]) -> str:
         """Apply a list of several pages and the changes that happen meanwhile. Return the version to watch from."""

@@ -148,8 +148,7 @@ class KubeletActor(Actor):
         )
         machine = self._detect_machine()
         self._kubelets = {name: NodeKubelet(name, self._create_runtime_driver(name), machine, shared) for name in names}
-        self._pods.on_change(self._pod_changed)
-        self._nodes.on_change(self._on_node_changed)
+        self._subscribe_to_informers()
         paths = shared.paths_of(self.setup.node)
         if not self._simulated:
             await self._prepare_node_files(paths)
@@ -373,6 +372,12 @@ class KubeletActor(Actor):
     async def _check_sandbox(self, request: CheckSandboxRequest, context: Context) -> CheckSandboxReply:
         return await self._kubelets[self.setup.node].check_sandbox(force=request.force)
 
+    def _subscribe_to_informers(self) -> None:
+        self._pods.on_change(self._pod_changed)
+        self._pods.on_relist(lambda _: self.spawn(self._report_pods_again(), "statuses after a list"))
+        self._nodes.on_change(self._on_node_changed)
+        self._nodes.on_relist(self._report_nodes_again)
+
     def _pod_changed(self, key: str, old: Pod | None, new: Pod | None) -> None:
         if old is not None and new is not None and old["spec"].get("nodeName") != new["spec"].get("nodeName"):
             self._pod_changed(key, old, None)  # a relist found another Pod with the same name on another node
@@ -400,6 +405,15 @@ class KubeletActor(Actor):
         for kubelet in self._kubelets.values():
             await self._turns.acquire()
             kubelet.pods.sync_all()
+
+    async def _report_pods_again(self) -> None:
+        for kubelet in self._kubelets.values():
+            await self._turns.acquire()
+            kubelet.pods.on_relisted()
+
+    def _report_nodes_again(self, version: str) -> None:
+        for kubelet in self._kubelets.values():
+            kubelet.registration.on_relisted()
 
     async def _resync_after_clock_jumps(self) -> None:
         async for jump_s in wall_clock_jumps(self.clock):

@@ -194,7 +194,8 @@ class SchedulerActor(Actor):
         self._pods = self._watch(PODS, self._on_pod_event, source)
         self._watch(BUDGETS, lambda key, old, new: core.budgets.on_budget_changed(key, new))
 
-        self._watch(RESOURCE_CLAIMS, self._on_resource_claim_event)
+        resource_claims = self._watch(RESOURCE_CLAIMS, self._on_resource_claim_event)
+        resource_claims.on_relist(partial(self._discard_lost_claim_writes, resource_claims))
         self._watch(RESOURCE_SLICES, self._on_resource_slice_event)
         self._watch(DEVICE_CLASSES, partial(self._forward_to_core, core.device_class_changed))
         if has_taint_rules():
@@ -234,9 +235,14 @@ class SchedulerActor(Actor):
         self._wake.set()
 
     def _on_resource_claim_event(self, key: str, old: ResourceClaim | None, new: ResourceClaim | None) -> None:
-        self.core.on_resource_claim_changed(key, new, self.clock.monotonic())
+        self.core.on_resource_claim_changed(key, new, self.clock.monotonic(), old)
         self._devices.changes.notify(device_claims.RESOURCE_CLAIMS_RESOURCE, key)
         self._wake.set()
+
+    def _discard_lost_claim_writes(self, listed: Informer[ResourceClaim], version: str) -> None:
+        for key, claim in self.core.device_claims.claims_up_to(version).items():
+            if claim is not listed.get(key):
+                self._on_resource_claim_event(key, claim, listed.get(key))
 
     def _on_claim_written(self, key: str, claim: ResourceClaim) -> None:
         """Apply a ResourceClaim write to the cache immediately, without waiting for its watch event."""

@@ -147,9 +147,11 @@ class SchedulerCore:
         if attachment is None:
             self.queue.requeue_for_event(cluster_events.VOLUME_DETACHED, now_s)
 
-    def on_resource_claim_changed(self, key: str, claim: ResourceClaim | None, now_s: float) -> None:
-        """Handle a ResourceClaim from a watch event or a write response."""
-        self._requeue_claim_waiters((key,), self.device_claims.on_claim_changed(key, claim), now_s)
+    def on_resource_claim_changed(
+        self, key: str, claim: ResourceClaim | None, now_s: float, replaced: ResourceClaim | None = None
+    ) -> None:
+        """Handle a ResourceClaim from a watch event or a write response. It is known to follow `replaced`."""
+        self._requeue_claim_waiters((key,), self.device_claims.on_claim_changed(key, claim, replaced), now_s)
 
     def on_resource_slices_changed(self, now_s: float) -> None:
         """Requeue the Pods that wait for devices. Call this after updating `self.device_claims.allocator`."""
@@ -172,7 +174,7 @@ class SchedulerCore:
                 self.queue.requeue_for_event(cluster_events.OBJECT_CHANGED, now_s)
             elif new and old and new["metadata"].get("annotations") != old["metadata"].get("annotations"):
                 self.queue.requeue(key, now_s)
-        if new is not None and old is not None and old["metadata"].get("uid") != new["metadata"].get("uid"):
+        if new is not None and old is not None and _is_replaced(old, new):
             self._on_pod_removed(key, now_s)
             old = None
         if new is None or is_terminal(new):
@@ -575,6 +577,12 @@ class SchedulerCore:
         self._replace_nomination(key, None, now_s)
         self._gated.pop(key, None)
         self.queue.remove(key)
+
+
+def _is_replaced(old: Pod, new: Pod) -> bool:
+    """Return whether a list has found another Pod with the same name, or a Pod whose binding a restore has undone."""
+    is_unbound = bool(old["spec"].get("nodeName")) and not new["spec"].get("nodeName")
+    return is_unbound or old["metadata"].get("uid") != new["metadata"].get("uid")
 
 
 def _should_requeue_pod(old: Pod, new: Pod) -> bool:

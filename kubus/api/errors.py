@@ -38,6 +38,7 @@ class Cause:
 
 OVERLOAD_CODES = frozenset({429, 503, 504})  # components emit no Event for these, which would add to the load
 WEBHOOK_FAILURE = "failed calling webhook"  # as in Kubernetes, only these words of its message identify that error
+VERSION_TOO_LARGE = "ResourceVersionTooLarge"  # the cause of a 504 from a server that is behind the client
 
 
 class ApiError(KubusError):
@@ -59,6 +60,10 @@ class ApiError(KubusError):
     @property
     def retry_after_s(self) -> int:
         return int(self.details.get("retryAfterSeconds", 0))
+
+    @property
+    def is_version_too_large(self) -> bool:
+        return any(cause.get("reason") == VERSION_TOO_LARGE for cause in self.details.get("causes") or ())
 
     def status(self) -> dict[str, Any]:
         """Return this error as a `Status` object."""

@@ -102,6 +102,10 @@ class RenewLeasesRequest(Request, frozen=True, array_like=True, gc=False):
     renew_time: str
 
 
+# A query parameter of a resumed watch: the age of its resourceVersion in milliseconds. Kubernetes ignores it.
+VERSION_AGE_PARAM = "kubusVersionAge"
+
+
 class ApiChunk(Record, frozen=True, array_like=True, gc=False):
     """A chunk of a streaming API response: either whole lines of JSON watch events, or arbitrary bytes of a log."""
 

@@ -13,6 +13,7 @@ import orjson
 from kubus.api.client import ApiClient, path_of
 from kubus.api.client.paths import path_segment
 from kubus.api.errors import OVERLOAD_CODES, ApiError
+from kubus.api.messages import VERSION_AGE_PARAM
 from kubus.bus.errors import DeadlineExceeded, Overloaded, StreamLost, Unavailable
 from kubus.client.resource_names import names_object, request_resource
 from kubus.cluster.client.time_limits import TimeLimitError, with_deadline
@@ -115,6 +116,8 @@ async def _follow[ObjectT: ReadOnlyObject](
     api: ApiClient, listing: Awaitable[_Listing], label_selector: str
 ) -> AsyncGenerator[WatchEvent[ObjectT]]:
     path, listed, field_selector = await listing
+    now_s = asyncio.get_running_loop().time
+    heard_s = now_s()
     head = {"apiVersion": listed["apiVersion"], "kind": listed["kind"].removesuffix("List")}
     for item in listed["items"]:
         yield WatchEvent("ADDED", head | item)
@@ -125,6 +128,7 @@ async def _follow[ObjectT: ReadOnlyObject](
             chunks = api.stream(path, urlencode(query | {"watch": "true", "resourceVersion": version}))
             async with aclosing(chunks):
                 async for chunk in chunks:
+                    heard_s = now_s()
                     for event in map(orjson.loads, chunk.splitlines()):
                         if event["type"] == "ERROR":
                             raise ApiError.from_status(event["object"])
@@ -137,3 +141,4 @@ async def _follow[ObjectT: ReadOnlyObject](
         except StreamLost, Unavailable, DeadlineExceeded, Overloaded:
             await api.call("GET", "/version")  # waits for any API server, and raises if none comes back
         await asyncio.sleep(RESUME_DELAY_S)
+        query[VERSION_AGE_PARAM] = str(int((now_s() - heard_s) * 1000))

@@ -12,9 +12,12 @@ from kubus.actors.apiserver.resources.resource import Resource
 from kubus.actors.apiserver.resources.validation import field
 from kubus.actors.apiserver.storage.cache.entry import Entry
 from kubus.api import errors
+from kubus.api.cluster_dns import SYSTEM_NAMESPACE
 from kubus.api.integers import parse_digits
+from kubus.api.meta import parse_time
 
 REVISION_WAIT_TIMEOUT_S = 3.0  # wait for a revision that the cache has not reached, as in Kubernetes
+NAMESPACES_PREFIX = b"/registry/namespaces/"
 
 
 async def wait_for_version(server: Server, version: str, resource: Resource | None = None) -> None:
@@ -55,6 +58,18 @@ async def wait_for_revision(server: Server, revision: int, resource: Resource | 
         await resource.custom.wait_for_cache_sync()
 
 
+def is_from_another_history(server: Server, revision: int, age_s: float) -> bool:
+    """Return whether a resourceVersion that a client got `age_s` ago is from data that has been replaced since.
+
+    The number alone does not show that, once the new data has reached it. However, a version cannot be older than the
+    cluster, nor be above a revision that the datastore has reported later.
+    """
+    load, system = server.cache.load, server.cache.get_content(NAMESPACES_PREFIX, SYSTEM_NAMESPACE)
+    if revision > load.last_valid_revision and asyncio.get_running_loop().time() - age_s < load.began_s:
+        return True
+    return bool(system) and server.clock.wall() - age_s < parse_time(system["metadata"]["creationTimestamp"])
+
+
 def parse_resource_version(text: str) -> int:
     revision = parse_digits(text)
     if revision is None:
@@ -65,6 +80,6 @@ def parse_resource_version(text: str) -> int:
 
 def _version_too_large_error(wanted: int, current: int) -> errors.ApiError:
     error = errors.timeout(f"Too large resource version: {wanted}, current: {current}")
-    cause = {"reason": "ResourceVersionTooLarge", "message": "Too large resource version"}
+    cause = {"reason": errors.VERSION_TOO_LARGE, "message": "Too large resource version"}
     error.details = {"causes": [cause], "retryAfterSeconds": 1}
     return error

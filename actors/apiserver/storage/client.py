@@ -140,7 +140,11 @@ class BusStateClient:
         return self._batcher.add(txn, self._revision)
 
     async def revision(self) -> RevisionReply:
-        return await self._request_with_retries(RevisionRequest(), READ_TIMEOUT_S)
+        known = self._revision
+        reply: RevisionReply = await self._request_with_retries(RevisionRequest(), READ_TIMEOUT_S)
+        if reply.revision < known:  # the data was replaced, and every watch would look stalled from now on
+            self._revision = reply.revision
+        return reply
 
     async def compact(self, revision: int) -> RevisionReply:
         return await self._request_with_retries(CompactRequest(revision), WRITE_TIMEOUT_S)

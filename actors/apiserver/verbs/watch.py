@@ -15,7 +15,12 @@ from contextlib import aclosing
 from kubus.actors.apiserver.request.call import ApiCall, StreamResponse
 from kubus.actors.apiserver.request.integers import parse_int_param
 from kubus.actors.apiserver.request.request_info import RequestInfo, is_true
-from kubus.actors.apiserver.request.resource_version import parse_resource_version, wait_for_revision, wait_for_version
+from kubus.actors.apiserver.request.resource_version import (
+    is_from_another_history,
+    parse_resource_version,
+    wait_for_revision,
+    wait_for_version,
+)
 from kubus.actors.apiserver.request.server import Server
 from kubus.actors.apiserver.resources.resource import Resource
 from kubus.actors.apiserver.resources.validation.field import forbidden, not_supported
@@ -29,6 +34,7 @@ from kubus.actors.apiserver.storage.cache.watcher import Watcher
 from kubus.actors.apiserver.verbs.list import NOT_OLDER_THAN, VERSION_MATCH_PARAM, storage_prefix
 from kubus.actors.apiserver.verbs.write_requests import invalid_options_error
 from kubus.api import errors, features
+from kubus.api.messages import VERSION_AGE_PARAM
 from kubus.runtime import environment
 
 MIN_TIMEOUT_S = 1800  # without timeoutSeconds, a random timeout of up to twice this applies, as in Kubernetes
@@ -52,7 +58,7 @@ async def handle_watch(server: Server, call: ApiCall, info: RequestInfo, resourc
     if version in ("", "0") or initial:
         await wait_for_version(server, version, resource)
     else:
-        await wait_for_revision(server, parse_resource_version(version), resource)
+        await _wait_until_resumable(server, resource, parse_resource_version(version), query.get(VERSION_AGE_PARAM, ""))
     sends_existing = initial or (version in ("", "0") and initial is not False)
     if sends_existing:
         await update_index(server.cache.for_resource(resource), selection)
@@ -84,6 +90,13 @@ async def handle_watch(server: Server, call: ApiCall, info: RequestInfo, resourc
         push_to=None if is_table else watcher.set_sink,
         is_compressible=bool(initial and bookmarks) and features.enabled("WatchListCompression"),
     )
+
+
+async def _wait_until_resumable(server: Server, resource: Resource, revision: int, age_ms: str) -> None:
+    """Wait until the cache has a revision. Raises ApiError."""
+    if (age := parse_int_param(age_ms)) is not None and is_from_another_history(server, revision, age / 1000):
+        raise errors.gone(f"resource version {revision} is from before the datastore's data was replaced or reloaded")
+    await wait_for_revision(server, revision, resource)
 
 
 async def _with_columns_once(chunks: AsyncGenerator[bytes]) -> AsyncGenerator[bytes]:

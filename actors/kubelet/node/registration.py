@@ -127,6 +127,12 @@ class NodeRegistration:
             delay_s = self._config.status_period_s * environment.random().random()
             asyncio.get_running_loop().call_later(delay_s, self._on_check_due)
 
+    def on_relisted(self) -> None:
+        """Compare the next status with that of the listed Node, which may lack the kubelet's last writes."""
+        if self._written:
+            self._written, self._uncached_node = dict((self.node or {}).get("status") or {}), None
+            self.schedule_status_update()
+
     def _on_check_due(self) -> None:
         self._is_check_scheduled = False
         self.schedule_status_update()

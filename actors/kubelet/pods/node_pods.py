@@ -17,6 +17,7 @@ from kubus.actors.kubelet.pods.pod_workers.dependencies import WorkerDependencie
 from kubus.actors.kubelet.pods.pod_workers.pod_worker import PodWorker
 from kubus.actors.kubelet.runtime.runtime_specs import TEST_SANDBOX_UID
 from kubus.api.client.shared_values import share
+from kubus.api.meta import is_terminating
 from kubus.api.objects.effective_resources import effective_requests, integer_amounts
 from kubus.api.objects.pods import is_terminal
 from kubus.runtime.tracing import UNTRACED
@@ -40,7 +41,7 @@ class NodePods:
         self._workers: dict[str, PodWorker] = {}
         self._on_finished = self._on_worker_finished  # one bound method for all workers
         self._by_key: dict[str, str] = {}
-        self._next: dict[str, Pod] = {}  # static Pods by key, waiting for their predecessor's removal
+        self._next: dict[str, Pod] = {}  # static and restored Pods by key, waiting for their predecessor's removal
         self._requests: dict[str, tuple[PodSpec, dict[str, int]]] = {}  # UID -> (spec, cached resource requests)
 
     def __len__(self) -> int:
@@ -96,10 +97,23 @@ class NodePods:
         if new is None:
             self._next.pop(key, None)
             return
-        if pods.is_static(new) and self._is_being_removed(key):
+        if self._is_deletion_undone(new):
+            self._handle_deletion(key, pods.uid(new))
+        if (pods.is_static(new) or self._is_deletion_undone(new)) and self._is_being_removed(key):
             self._next[key] = new
             return
+        self._next.pop(key, None)
         self._add_or_update(key, new)
+
+    def _is_deletion_undone(self, pod: Pod) -> bool:
+        """A restore can bring back a Pod that is being removed. The removal cannot stop, so the Pod starts anew."""
+        worker = self._workers.get(pods.uid(pod))
+        return worker is not None and (worker.is_gone or (is_terminating(worker.pod) and not is_terminating(pod)))
+
+    def on_relisted(self) -> None:
+        for worker in self.workers():
+            if not worker.is_gone:
+                worker.on_relisted()
 
     def _is_being_removed(self, key: str) -> bool:
         """Return whether a deleted Pod with this key is still being removed, and so may hold host ports or files."""

@@ -53,7 +53,7 @@ _decode_stored_status = msgspec.json.Decoder(_StoredStatus).decode
 
 
 class _PendingStatus:
-    __slots__ = ("gone", "pod", "step", "task", "wanted", "written")
+    __slots__ = ("gone", "pod", "resets", "step", "task", "wanted", "written")
 
     def __init__(self, pod: Pod):
         self.pod = pod  # the newest known version, from the informer or the last write
@@ -62,6 +62,7 @@ class _PendingStatus:
         self.task: asyncio.Task[None] | None = None
         self.step: tracing.Step | None = None  # the traced step that has submitted `wanted`
         self.gone = False
+        self.resets = 0  # how often the stored status has turned out to be unknown
 
 
 class StatusWriter:
@@ -106,6 +107,14 @@ class StatusWriter:
         elif entry.task is None:
             _share_stored_status(entry)
 
+    def reset(self, pod: Pod) -> None:
+        """Take a listed Pod as the stored one, whatever its version, and write the status again if it differs."""
+        entry = self._entries.get(pod["metadata"]["uid"])
+        if entry is not None and entry.wanted is not None:
+            entry.pod, entry.written, entry.gone = pod, None, False
+            entry.resets += 1
+            self.submit(pod, entry.wanted)
+
     def last_status(self, pod: Pod) -> PodStatus:
         """Return the last submitted status, or else the status in the Pod object."""
         entry = self._entries.get(pod["metadata"]["uid"])
@@ -144,7 +153,7 @@ class StatusWriter:
         namespace, name = pods.namespace(entry.pod), pods.name(entry.pod)
         try:
             async with self._write_slots:
-                patch, sent = _status_patch(entry), entry.wanted
+                patch, sent, resets = _status_patch(entry), entry.wanted, entry.resets
                 if patch is None:
                     return False
                 with self._tracer.resume(entry.step):
@@ -155,6 +164,8 @@ class StatusWriter:
             self.writes += 1
             response: Pod = {**entry.pod, **stored, "metadata": entry.pod["metadata"] | stored["metadata"]}
             entry.pod = _newer_pod_version(response, entry.pod)  # a tie keeps the informer's copy
+            if resets != entry.resets:  # the patch has omitted fields that may not be stored
+                return True
             if sent is None or not _were_conditions_overwritten(sent, entry.pod):
                 entry.written = sent
                 self._limiter.forget(uid)

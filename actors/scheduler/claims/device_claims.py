@@ -46,14 +46,20 @@ class ResourceClaimCache:
     def get_claim(self, key: str) -> ResourceClaim | None:
         return self._claims.get(key)
 
-    def on_claim_changed(self, key: str, claim: ResourceClaim | None) -> bool:
-        """Update a cached ResourceClaim, and return whether the change freed any devices."""
+    def on_claim_changed(self, key: str, claim: ResourceClaim | None, replaced: ResourceClaim | None = None) -> bool:
+        """Update a cached ResourceClaim, and return whether the change freed any devices.
+
+        The copy `replaced` gives way whatever its resourceVersion, because a restore can bring back a lower one.
+        """
         known = self._claims.get(key)
         if claim is None:
             self._claims.pop(key, None)
-        elif known is None or _resource_version(known) <= _resource_version(claim):
+        elif known is None or known is replaced or _resource_version(known) <= _resource_version(claim):
             self._claims[key] = claim
         return self._update_devices_in_use(key)
+
+    def claims_up_to(self, version: str) -> dict[str, ResourceClaim]:
+        return {key: claim for key, claim in self._claims.items() if _resource_version(claim) <= int(version)}
 
     def add_pending_allocations(self, reservations: Iterable[ClaimReservation]) -> None:
         """Mark devices as in use while their allocations are being written to the ResourceClaims."""

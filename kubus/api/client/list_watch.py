@@ -11,6 +11,7 @@ import orjson
 
 from kubus.api.client.shared_values import RawObject, SharingDecoder
 from kubus.api.errors import ApiError
+from kubus.api.messages import VERSION_AGE_PARAM
 from kubus.api.meta import Object, key_of
 from kubus.runtime.lister_watcher import ListedPage, ListWatchError, Lookup, VersionExpiredError
 from kubus.runtime.objects import ReadOnlyObject
@@ -22,6 +23,7 @@ LIST_PAGE = 500  # objects per page, as in client-go
 DECODE_BATCH_SIZE = 100  # objects to decode before the event loop may send the next request or read its response
 
 MANAGED_FIELDS = "managedFields"
+IDENTITY = ("resourceVersion", "uid")  # of one version of an object; a new cluster uses the same resourceVersions
 
 SHARED_RESOURCES = ("pods", "nodes")  # numerous and similar, and with no other top-level fields than `RawObject`
 MIN_SHARED_OBJECTS = 500  # in a smaller collection, the decoder's table would take more memory than it saves
@@ -80,6 +82,8 @@ class ListWatch[ObjectT: ReadOnlyObject = Object]:
             self._decode_shaped_event = msgspec.json.Decoder(_Event[shape]).decode
         self._size = 0  # approximate number of objects in the collection
         self._sharing: SharingDecoder | None = None
+        self._heard_s: float | None = None  # when the last list or event arrived, by the event loop's clock
+        self._has_watched = False  # since the last list
 
     async def list(self) -> tuple[dict[str, ObjectT], str]:
         objects: dict[str, ObjectT] = {}
@@ -96,6 +100,7 @@ class ListWatch[ObjectT: ReadOnlyObject = Object]:
         """
         self._size = 0
         page = await self._list_page("")
+        self._heard_s, self._has_watched = asyncio.get_running_loop().time(), False
         while True:
             self._count_objects(len(page.get("items") or ()))
             token, version = page["metadata"].get("continue", ""), page["metadata"]["resourceVersion"]
@@ -130,7 +135,9 @@ class ListWatch[ObjectT: ReadOnlyObject = Object]:
             return found
         raw = _decode_raw_object(item)
         known = cached(_key_of_raw(raw))
-        if known is not None and known["metadata"]["resourceVersion"] == _metadata_field(raw, "resourceVersion"):
+        if known is not None and all(
+            known["metadata"].get(name, "") == _metadata_field(raw, name) for name in IDENTITY
+        ):
             return known
         raw.metadata.pop(MANAGED_FIELDS, None)
         return self._sharing.decode(raw, kind, api_version)
@@ -160,10 +167,15 @@ class ListWatch[ObjectT: ReadOnlyObject = Object]:
     async def watch(self, version: str) -> AsyncIterator[tuple[str, ObjectT | None, str]]:
         from kubus.api.client.api_client import _encode_query, path_of  # that module imports this one
 
-        query = _encode_query(watch="1", resourceVersion=version, allowWatchBookmarks="true", **self._selectors)
+        now_s, parameters = asyncio.get_running_loop().time, self._selectors
+        if self._has_watched and self._heard_s is not None:  # the cluster may have been replaced meanwhile
+            parameters = parameters | {VERSION_AGE_PARAM: str(int((now_s() - self._heard_s) * 1000))}
+        self._has_watched = True
+        query = _encode_query(watch="1", resourceVersion=version, allowWatchBookmarks="true", **parameters)
         try:
             path = path_of(self._resource, self._namespace)
             async for chunk in self._api.stream(path, query, unhurried=self._unhurried):
+                self._heard_s = now_s()
                 for line in io.BytesIO(chunk):  # several times as fast as `splitlines`, which tests each byte
                     if not line.startswith(_CHANGE_PREFIXES):
                         yield self._parse_watch_event(orjson.loads(line))
@@ -174,7 +186,7 @@ class ListWatch[ObjectT: ReadOnlyObject = Object]:
                     else:
                         yield self._parse_shared_watch_event(line, self._sharing)
         except ApiError as error:
-            if error.code == 410:
+            if error.code == 410 or error.is_version_too_large:
                 raise VersionExpiredError(error.message) from error
             raise ListWatchError(f"{self._resource}: {error.message}") from error
 

@@ -16,6 +16,7 @@ from kubus.actors.apiserver.admission.attributes import CREATE, UPDATE, Admissio
 from kubus.actors.apiserver.flowcontrol.disconnects import hold_unless_client_leaves
 from kubus.actors.apiserver.request.dependencies import Dependencies
 from kubus.actors.apiserver.storage.cache.entry import Entry
+from kubus.actors.apiserver.storage.cache.watch_cache import CacheLoad
 from kubus.actors.apiserver.storage.extra_writes import QuotaChangedError, QuotaCharge
 from kubus.actors.apiserver.storage.stored import encode_stored
 from kubus.api import errors
@@ -121,6 +122,7 @@ class QuotaAccessor:
 
     def __init__(self) -> None:
         self._newer: dict[bytes, Entry] = {}
+        self._load: CacheLoad | None = None  # of the watch cache, since which `_newer` was written
         self._locks: dict[str, asyncio.Lock] = {}
 
     def applies_to(self, attrs: AdmissionAttributes) -> bool:
@@ -142,6 +144,8 @@ class QuotaAccessor:
 
     def quotas(self, deps: Dependencies, namespace: str) -> list[Entry]:
         """Return the latest known version of each quota in a namespace."""
+        if self._load is not deps.cache.load:  # the datastore may have lost those writes
+            self._load, self._newer = deps.cache.load, {}
         found = []
         for entry in deps.cache.for_prefix(QUOTAS_PREFIX).entries_with_prefix(_namespace_key_prefix(namespace)):
             newer = self._newer.get(entry.key)

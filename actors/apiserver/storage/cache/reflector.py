@@ -3,7 +3,7 @@
 The first snapshot is of a slightly older revision, so the cache has history from before its start and clients can
 resume their watches after an API server restart. The watch also covers keys outside /registry/, so it reaches every
 revision that a consistent read may wait for. A broken watch resumes after the last applied revision. If that was
-compacted, the cache is reloaded and client watches end with 410.
+compacted, or the datastore no longer has the same history, the cache is reloaded and client watches end with 410.
 """
 
 import asyncio
@@ -12,11 +12,18 @@ from collections.abc import AsyncIterator
 from typing import Any
 
 from kubus.actors.apiserver.storage.cache.entry import Entry
-from kubus.actors.apiserver.storage.cache.watch_cache import REGISTRY_PREFIX, WatchCache
+from kubus.actors.apiserver.storage.cache.watch_cache import REGISTRY_PREFIX, CacheLoad, WatchCache
 from kubus.actors.apiserver.storage.client import StateClient
 from kubus.actors.apiserver.storage.encryption.client import RELOAD_REQUIRED
 from kubus.actors.apiserver.storage.encryption.selection import ALLOCATION_KEY_PREFIX
-from kubus.actors.state.messages import COMPACTED, FUTURE_REVISION, REQUEST_TOO_LARGE, KeyValue, Range, WatchRequest
+from kubus.actors.state.messages import (
+    COMPACTED,
+    FUTURE_REVISION,
+    REQUEST_TOO_LARGE,
+    KeyValue,
+    Range,
+    WatchRequest,
+)
 from kubus.api.errors import ApiError
 from kubus.backoff import ExponentialBackoff
 from kubus.bus import BusError, RemoteError
@@ -48,6 +55,7 @@ class Reflector:
         self._log = log
         self.connected = False
         self.changed_at_s = -math.inf  # the event loop's time when the last change arrived
+        self._last_change: KeyValue | None = None  # since the last load
 
     @property
     def resumable_revisions(self) -> int:
@@ -58,6 +66,7 @@ class Reflector:
         """Load the cache from a snapshot. Raises BusError if the datastore cannot be read."""
         history_revisions = await self._history_to_load()
         while True:
+            began_s = asyncio.get_running_loop().time()
             now = await self._state.revision()
             revision = max(now.revision - history_revisions, now.compact_revision, 1)
             try:
@@ -68,7 +77,10 @@ class Reflector:
                 history_revisions = (now.revision - revision) // 2  # otherwise the next compaction may overtake it too
                 continue
             await self._cache.prepare_reload(entries)
+            # A reload leaves no earlier version valid, not even one that happens to equal its revision.
+            self._cache.load = CacheLoad(began_s, 0 if self._cache.revision else now.revision)
             self._cache.replace(entries, revision, unreadable)
+            self._last_change = None
             self._log.info("watch cache loaded", objects=len(entries), revision=revision)
             for problem in list(unreadable.values())[:MAX_LOGGED_UNREADABLE]:
                 self._log.error(
@@ -81,9 +93,10 @@ class Reflector:
         backoff = ExponentialBackoff(INITIAL_BACKOFF_S, MAX_BACKOFF_S)
         while True:
             try:
-                if not self._cache.loaded:
+                is_resumed = self._cache.loaded
+                if not is_resumed:
                     await self.load()
-                await self._watch_datastore()
+                await self._watch_datastore(is_resumed=is_resumed)
                 backoff.reset()
             except BusError as error:
                 if isinstance(error, RemoteError) and error.kind in (COMPACTED, FUTURE_REVISION, RELOAD_REQUIRED):
@@ -96,7 +109,7 @@ class Reflector:
             self.connected = False
             await asyncio.sleep(backoff.step())
 
-    async def _watch_datastore(self) -> None:
+    async def _watch_datastore(self, *, is_resumed: bool) -> None:
         request = WatchRequest(
             key=ALL_KEYS, range_end=ALL_KEYS, start_revision=self._cache.revision + 1, progress_ms=PROGRESS_INTERVAL_MS
         )
@@ -104,9 +117,24 @@ class Reflector:
         async with self._state.watch(request) as batches:
             async for batch in batches:
                 self.connected = True
+                if is_resumed:
+                    await self._check_history()
+                    is_resumed = False
                 if batch.events:  # a member that is cut off still sends progress notifications
-                    self.changed_at_s = now_s()
+                    self.changed_at_s, self._last_change = now_s(), batch.events[-1].kv
                 self._cache.apply(batch.events, batch.revision)
+
+    async def _check_history(self) -> None:
+        """Raise RemoteError unless the datastore has the cache's revision, and the last change that the cache has seen.
+
+        A datastore whose data was replaced may have used that revision for another change. The watch must already be
+        open, so that a later replacement breaks it.
+        """
+        last, revision = self._last_change, self._cache.revision
+        found = (await self._state.range(Range(last.key if last else REGISTRY_PREFIX, revision=revision))).result.kvs
+        expected = [(last.mod_revision, last.value)] if last and last.version else []
+        if [(each.mod_revision, each.value) for each in found] != expected:
+            raise RemoteError(f"the datastore has another history up to revision {revision}", kind=RELOAD_REQUIRED)
 
     async def _history_to_load(self) -> int:
         """Return by how many revisions the snapshot should precede the current revision.

@@ -9,7 +9,7 @@ import heapq
 import itertools
 import math
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from typing import Any
+from typing import Any, NamedTuple
 
 from kubus.actors.apiserver.resources.resource import Resource
 from kubus.actors.apiserver.storage.cache.entry import (
@@ -33,6 +33,13 @@ _COMMON_FIELDS = {
 }
 
 
+class CacheLoad(NamedTuple):
+    """A version that a client got before `began_s`, by the event loop's clock, is valid up to `last_valid_revision`."""
+
+    began_s: float
+    last_valid_revision: int
+
+
 class WatchCache:
     """The caches of all resources, by storage prefix. It must not serve requests before it has loaded a snapshot."""
 
@@ -43,6 +50,7 @@ class WatchCache:
                 self._add_builtin(resource)
         self.revision = 0
         self.loaded = False
+        self.load = CacheLoad(-math.inf, 0)  # the latest
         self.unreadable: dict[bytes, errors.ApiError] = {}  # errors of stored objects that cannot be read, by key
         self._bookmarked_revision = 0  # the revision at which all watchers last received a bookmark
         self._first_load = asyncio.Event()

@@ -95,6 +95,10 @@ class PodWorker:
             self._pod_sync.retry_s.clear()
         self.schedule_sync()
 
+    def on_relisted(self) -> None:
+        """Handle a new list of the Pods, which may lack the statuses that the kubelet has written."""
+        self._deps.writer.reset(self.pod)
+
     def mark_deleted(self) -> None:
         """Handle the Pod's removal from the API."""
         self._state.is_gone = True

@@ -1,9 +1,11 @@
 """Tests for loading the watch cache from the datastore."""
 
 import asyncio
+from types import SimpleNamespace
 
 import structlog
 
+from kubus.actors.apiserver.admission.plugins.resource_quota import QUOTAS_PREFIX, QuotaAccessor
 from kubus.actors.apiserver.resources.registry import REGISTRY
 from kubus.actors.apiserver.storage.cache import reflector
 from kubus.actors.apiserver.storage.cache.reflector import Reflector
@@ -85,5 +87,21 @@ def test_reload_keeps_only_the_unchanged_entries(monkeypatch):
         await write(state, CONFIG_MAPS, 2)
         await loaded(state, cache)
         assert cache.get(CONFIG_MAPS, "1") is unchanged and cache.get(CONFIG_MAPS, "2").revision > changed.revision
+
+    asyncio.run(scenario())
+
+
+def test_quota_admission_forgets_its_own_writes_after_a_reload(monkeypatch):
+    monkeypatch.setattr(reflector, "HISTORY_REVISIONS", 0)
+
+    async def scenario():
+        state, accessor = MemoryState(), QuotaAccessor()
+        await write(state, QUOTAS_PREFIX + b"default/", 1)
+        deps = SimpleNamespace(cache=await loaded(state))
+        (stored,) = accessor.quotas(deps, "default")
+        accessor.cache_updated_quotas([lost := stored.at_revision(stored.revision + 5)])
+        assert accessor.quotas(deps, "default") == [lost]
+        await loaded(state, deps.cache)
+        assert [each.revision for each in accessor.quotas(deps, "default")] == [stored.revision]
 
     asyncio.run(scenario())

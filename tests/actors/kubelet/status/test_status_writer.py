@@ -195,3 +195,20 @@ def test_conditions_of_the_kubelet_follow_those_of_others(stored: str, own: str,
 
     asyncio.run(scenario())
     assert api.pod["status"] == status(expected)
+
+
+def test_a_status_that_a_restore_has_undone_is_written_again() -> None:
+    api = OnePod({"phase": "Pending"})
+    saved, uid = api.pod, api.pod["metadata"]["uid"]
+
+    async def scenario() -> None:
+        writer = StatusWriter(api, WriteSlots(1), structlog.get_logger(), Mock())  # type: ignore[arg-type]
+        writer.submit(saved, READY)
+        await writer.wait_until_written(uid)
+        api.pod = saved
+        for _ in range(2):  # the second list finds the right status
+            writer.reset(api.pod)
+            await writer.wait_until_written(uid)
+
+    asyncio.run(scenario())
+    assert api.pod["status"] == READY and len(api.patches) == 2

@@ -2,6 +2,7 @@
 
 import pytest
 
+from kubus.actors.scheduler.claims.device_claims import ResourceClaimCache
 from kubus.actors.scheduler.core import BindDecision, SchedulerCore
 from tests.actors.scheduler.devices.offers import (
     DRIVER,
@@ -227,3 +228,13 @@ def test_selector_that_fails_on_one_node_keeps_the_pod_off_all(good: str, bad: s
     assert f"on device {DRIVER}/{bad}/b: CEL runtime error" in world.last["p"].message
     world.pod("pinned", "c", nodeSelector={"kubernetes.io/hostname": good})
     assert world.decide()["pinned"] == good, "only nodes that pass the other filters count"
+
+
+def test_a_restored_claim_replaces_a_copy_with_a_higher_version():
+    cache = ResourceClaimCache()
+    restored, lost = ({"metadata": {"name": "a", "resourceVersion": version}, "spec": {}} for version in "59")
+    cache.on_claim_changed("default/a", lost)
+    cache.on_claim_changed("default/a", restored)  # looks like a late event
+    assert (cache.claims_up_to("8"), cache.claims_up_to("9")) == ({}, {"default/a": lost})
+    cache.on_claim_changed("default/a", restored, replaced=lost)
+    assert cache.get_claim("default/a") is restored

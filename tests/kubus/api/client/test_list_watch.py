@@ -191,3 +191,17 @@ def test_a_watch_reports_versions_and_errors_that_the_shape_does_not_declare():
             await anext(events)
 
     asyncio.run(main())
+
+
+def test_a_version_that_the_server_has_not_reached_is_expired():
+    class Behind(FakeClient):
+        async def stream(self, path: str, query: str, *, unhurried: bool) -> AsyncIterator[bytes]:
+            cause = {"reason": "ResourceVersionTooLarge", "message": "Too large resource version"}
+            status = errors.ApiError(504, "Timeout", "Too large resource version", {"causes": [cause]}).status()
+            yield orjson.dumps({"type": "ERROR", "object": status}) + b"\n"
+
+    async def main() -> None:
+        with pytest.raises(VersionExpiredError):
+            await anext(ListWatch(Behind(), "pods", None, "", "").watch("5"))
+
+    asyncio.run(main())
