@@ -27,9 +27,10 @@ MAX_NODES = 250  # the default Pod network has 256 subnets
 ODD_SEED_MASTERS = 5  # in liveness and membership mode; only five masters allow faults of two at once
 OWN_PARAMETERS = (
     "seeds", "config", "nodes", "control_plane_nodes", "checks", "check_timeout", "jobs", "keep", "trace", "no_shrink",
-    "liveness", "membership",
+    "liveness", "membership", "recovery",
 )  # fmt: skip
 SHARED_PARAMETERS = ("simulate", "seed", "duration", "faults", "actors", "shrink", "manifests")
+USER_PARAMETERS = ("config", "actors", "manifests", "checks", "check_timeout")  # for a test of the user's own code
 # The command that replays a seed repeats every other option, so that a new one cannot be forgotten.
 UNREPEATED_PARAMETERS = ("simulate", "seed", "seeds", "jobs", "keep", "trace", "shrink", "no_shrink")
 
@@ -74,6 +75,11 @@ _OPTIONS = (
         is_flag=True,
         help="Add, promote, remove and replace members of the datastore during the faults. By default, a run with "
         "an odd seed begins with five control-plane nodes.",
+    ),
+    click.option(
+        "--recovery",
+        is_flag=True,
+        help="Restore, reset and replace the datastore while workers and clients keep running.",
     ),
     click.option("--config", type=PathType(), help="Simulate the nodes, custom actors and manifests of this config."),
     click.option("--nodes", type=click.IntRange(1, MAX_NODES), default=3, show_default=True, help="Number of workers."),
@@ -152,8 +158,9 @@ def _simulate(values: dict[str, Any]) -> None:
     for name, excluded in (
         ("seeds", ["seed"]),
         ("config", ["nodes", "control_plane_nodes"]),
-        ("liveness", ["duration", "config", "actors", "manifests", "checks", "check_timeout"]),
-        ("membership", ["config", "actors", "manifests", "checks", "check_timeout"]),
+        ("liveness", ["duration", *USER_PARAMETERS]),
+        ("membership", [*USER_PARAMETERS]),
+        ("recovery", ["membership", "duration", "nodes", "control_plane_nodes", *USER_PARAMETERS]),
         ("shrink", ["no_shrink", "keep"]),
     ):
         if values[name]:
@@ -184,6 +191,7 @@ def _read_options(values: dict[str, Any]) -> RunOptions:
     from kubus.simulation.faults.plan import AIMED_FAULT_KINDS, FAULT_KINDS, OPTIONAL_KINDS
     from kubus.simulation.liveness.plan import MIN_MASTERS, PERMANENT_KINDS
     from kubus.simulation.membership.plan import MEMBER_FAULT_KINDS
+    from kubus.simulation.recovery.disasters import DISASTER_KINDS
 
     def warn(message: str) -> None:
         echo(f"warning: {message}", err=True)
@@ -196,10 +204,12 @@ def _read_options(values: dict[str, Any]) -> RunOptions:
             raise click.UsageError(f"--liveness needs at least {MIN_MASTERS} control-plane nodes")
     elif values["membership"]:
         known, scope = MEMBER_FAULT_KINDS, " with --membership"
+    elif values["recovery"]:
+        known, scope = DISASTER_KINDS, " with --recovery"
     if (values["liveness"] or values["membership"]) and not given_parameters(["control_plane_nodes"]):
         odd_seed_config = built_in_config(values["nodes"], ODD_SEED_MASTERS)
     kinds = list(known) if values["faults"] is None else simulated_kinds(map(str.strip, values["faults"].split(",")))
-    known = known if values["liveness"] else known | OPTIONAL_KINDS
+    known = known if values["liveness"] or values["recovery"] else known | OPTIONAL_KINDS
     if unknown := [kind for kind in kinds if kind not in known]:
         raise click.UsageError(
             f"--faults: a simulation{scope} has no fault {unknown[0]!r}; choose from {list_names(known)}"
@@ -234,6 +244,7 @@ def _read_options(values: dict[str, Any]) -> RunOptions:
         is_liveness=values["liveness"],
         odd_seed_config=odd_seed_config,
         changes_members=values["membership"],
+        is_recovery=values["recovery"],
     )
 
 

@@ -10,7 +10,7 @@ from kubus.api.config import ClusterConfig, ControllerConfig, KubeletConfig, Nod
 from kubus.cluster.up.kubernetes_version import with_version
 from kubus.cluster.up.plan import load_cluster, with_absolute_paths
 from kubus.runtime.config import ConfigError
-from kubus.simulation.setup import SIMULATED_ROLES, default_config, with_fixed_defaults
+from kubus.simulation.setup import CONTROL_PLANE_ROLES, SIMULATED_ROLES, default_config, with_fixed_defaults
 
 # Shorter than Kubernetes' defaults, so that faults of a few seconds cause failovers, evictions and compactions.
 CONTROLLERS = ControllerConfig(
@@ -42,6 +42,20 @@ def membership_config(config: ClusterConfig, seed: int) -> ClusterConfig:
         return replace(config, nodes=config.nodes | spares, state=state)
     state = replace(state, segment_bytes=DATASTORE_SNAPSHOT_BYTES // 2, snapshot_every_bytes=DATASTORE_SNAPSHOT_BYTES)
     return replace(config, nodes=dict.fromkeys([*masters, *spares], NodeConfig(roles=["state"])), state=state)
+
+
+def recovery_config(seed: int, *, is_liveness: bool) -> ClusterConfig:
+    """Return a small cluster, because its start takes a third of a seed's time.
+
+    Except in liveness mode, the members have machines of their own, so that the other components can outlast them.
+    """
+    workers = 2 if seed % 4 == 3 else 1
+    config = built_in_config(workers, 3 if seed % 2 or is_liveness else 1)
+    if is_liveness:
+        return config
+    members = dict.fromkeys(nodes_of_role(config, "state"), NodeConfig(roles=["state"]))
+    others = NodeConfig(roles=[role for role in CONTROL_PLANE_ROLES if role != "state"])
+    return replace(config, nodes=config.nodes | members | {"c1": others})
 
 
 def custom_actors(config: ClusterConfig) -> list[str]:

@@ -24,6 +24,7 @@ class RunOptions(msgspec.Struct, frozen=True):
     is_liveness: bool = False  # whether the faults are permanent
     odd_seed_config: ClusterConfig | None = None  # replaces `config` in every second seed
     changes_members: bool = False  # whether an administrator adds and removes members of the datastore
+    is_recovery: bool = False  # whether the datastore is restored, reset or replaced
 
 
 class RunResult(msgspec.Struct, frozen=True):

@@ -22,7 +22,7 @@ from kubus.chaos.planning.plan import minimize_failing_schedule
 from kubus.cluster.client.manifests import ManifestObject
 from kubus.cluster.up.manifests import ManifestError
 from kubus.cluster.up.pool_nodes import node_names
-from kubus.simulation.campaign.configs import custom_actors, membership_config
+from kubus.simulation.campaign.configs import custom_actors, membership_config, recovery_config
 from kubus.simulation.campaign.convergence import CONVERGENCE_LIMIT_S, Convergence
 from kubus.simulation.campaign.evidence import SeedObservations, judge_seed
 from kubus.simulation.campaign.records import INVALID_INPUT, RunOptions, RunResult, aborted_run
@@ -38,6 +38,7 @@ from kubus.simulation.invariants.live_actors import LiveInvariants
 from kubus.simulation.liveness.run import LivenessRun
 from kubus.simulation.machine import ActorFailedError
 from kubus.simulation.membership.run import MembershipRun
+from kubus.simulation.recovery.run import RecoveryRun
 from kubus.simulation.workload import plan_workload, run_workload
 from kubus.simulation.workload.retries import run_concurrently
 from kubus.simulation.workload.user_objects import UserObjects
@@ -76,6 +77,7 @@ def run_seed(options: RunOptions, seed: int, on_progress: ProgressListener = lam
     began_s = time.process_time()
     config = options.odd_seed_config if seed % 2 and options.odd_seed_config else options.config
     config = membership_config(config, seed) if options.changes_members else config
+    config = recovery_config(seed, is_liveness=options.is_liveness) if options.is_recovery else config
     with contextlib.closing(InProcessCluster(config=config, seed=seed)) as cluster:
         cluster.client_process.spawn(_report_progress(on_progress))
         try:
@@ -99,13 +101,15 @@ def run_seed(options: RunOptions, seed: int, on_progress: ProgressListener = lam
         )
 
 
-def _create_run(cluster: InProcessCluster, options: RunOptions) -> _Run | LivenessRun | MembershipRun:
+def _create_run(cluster: InProcessCluster, options: RunOptions) -> _Run | LivenessRun | MembershipRun | RecoveryRun:
+    if options.is_recovery:
+        return RecoveryRun(cluster, options)
     if options.changes_members:
         return MembershipRun(cluster, options)
     return LivenessRun(cluster, options) if options.is_liveness else _Run(cluster, options)
 
 
-def _find_violation(run: _Run | LivenessRun | MembershipRun) -> Violation | None:
+def _find_violation(run: _Run | LivenessRun | MembershipRun | RecoveryRun) -> Violation | None:
     try:
         run.execute()
     except Violation as violation:

@@ -16,8 +16,9 @@ from kubus.simulation.invariants.violation import Violation
 
 
 class LiveInvariants:
-    def __init__(self, cluster: InProcessCluster) -> None:
-        self._cluster = cluster
+    def __init__(self, cluster: InProcessCluster, *, has_data: bool = False) -> None:
+        """With `has_data`, the disks hold entries that were committed before the checks began."""
+        self._cluster, self._has_data = cluster, has_data
         self._leader_by_term: dict[int, str] = {}
         self._term_by_commit_index: dict[int, int | None] = {}
         # The latest log on each disk of each member. It stands for that disk while the member is down, or has lost it.
@@ -62,6 +63,8 @@ class LiveInvariants:
         if index <= self._durable_index:
             return
         self._durable_index = index
+        if self._has_data and not node.members.voters <= {name for name, _ in self._logs}:
+            return
         synced = {name for (name, _), log in self._logs.items() if log.stable >= index and log.term(index) == term}
         # The leader may have begun a membership change since it counted.
         memberships = node.members, node.history.members_at(index)

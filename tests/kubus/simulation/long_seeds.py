@@ -18,6 +18,7 @@ pytestmark = [pytest.mark.long, pytest.mark.timeout(6 * 3600)]
 SEEDS = range(*map(int, os.environ.get("KUBUS_SIM_SEEDS", "0:50").split(":")))
 SEEDS_PER_BUG, MIN_FOUND_BUGS = 100, 13
 MEMBERSHIP_SEEDS = 2000
+RECOVERY_SEEDS, RECOVERY_LIVENESS_SEEDS = 950, 50
 
 
 def test_each_seed_gives_the_same_trace_in_two_processes():
@@ -65,6 +66,13 @@ def test_some_membership_seeds_pass():
 def test_all_membership_seeds_pass():
     run_membership_seeds(count=MEMBERSHIP_SEEDS)
     run_membership_seeds("--liveness", count=MEMBERSHIP_SEEDS // 4)
+
+
+@pytest.mark.parametrize(("options", "count"), [((), RECOVERY_SEEDS), (("--liveness",), RECOVERY_LIVENESS_SEEDS)])
+def test_recovery_seeds_pass(options, count):
+    first = SEEDS.start * count // len(SEEDS)
+    command = installed.command("chaos", "--simulate", "--recovery", *options, f"--seeds={first}:{first + count}")
+    assert subprocess.run(command).returncode == 0
 
 
 def test_seeds_pass():

@@ -16,7 +16,7 @@ class Edit(NamedTuple):
     module: str
     correct: str
     wrong: str
-    fault_kind: str = ""  # the permanent fault that exposes a bug of liveness
+    fault_kind: str = ""  # the permanent fault or the disaster that exposes a bug of liveness or recovery
     invariant: str = "liveness"  # that such a bug breaks
 
 
@@ -101,6 +101,62 @@ LIVENESS_BUGS = {
         "actors.state.group.handover", "elif is_slow:", "elif False:", "slow-disk", "latency"
     ),
 }
+RECOVERY_BUGS = {
+    "a restore keeps the snapshot's revision": Edit(
+        "actors.state.snapshots.restoration",
+        "store.skip_to_revision(revisions.first_unused_revision(store.revision, now_s))\n    archive",
+        "archive",
+        "restore",
+        "revision-is-new",
+    ),
+    "members that are restored separately keep it": Edit(
+        "actors.state.snapshots.revisions",
+        "if group.restored_revision is None:",
+        "if True:",
+        "restore",
+        "revision-is-new",
+    ),
+    "two resets from the same data use the same revisions": Edit(
+        "actors.state.snapshots.restoration",
+        "revisions.first_unused_revision(store.revision, now_s))\n    write_member",
+        "store.revision + revisions.REVISION_BUMP)\n    write_member",
+        "reset",
+        "revision-is-new",
+    ),
+    "an older copy of a member helps to elect a leader": Edit(
+        "actors.state.wal.high_water_mark", "int(marked) > frames", "False", "older-copy", "commit-is-final"
+    ),
+    "a watch cache resumes in another history": Edit(
+        "actors.apiserver.storage.cache.reflector", "await self._check_history()", "pass", "rollback"
+    ),
+    "an informer resumes after a rollback has overtaken it": Edit(
+        "actors.apiserver.request.resource_version",
+        "revision > load.last_valid_revision",
+        "False",
+        "rollback",
+        "informer-agrees",
+    ),
+    "an informer resumes in a new cluster": Edit(
+        "actors.apiserver.request.resource_version", "bool(system) and", "False and", "new-cluster", "informer-agrees"
+    ),
+    "a kubelet prefers its own copy of a Pod": Edit(
+        "actors.kubelet.pods.pod_workers.pod_worker",
+        "self._deps.writer.reset(self.pod)",
+        "pass",
+        "restore",
+        "status-agrees",
+    ),
+    "a kubelet keeps removing a restored Pod": Edit(
+        "actors.kubelet.pods.node_pods",
+        "return worker is not None and (",
+        "return False and (",
+        "restore",
+        "convergence",
+    ),
+    "the scheduler keeps a binding that was undone": Edit(
+        "actors.scheduler.core", "return is_unbound or", "return False or", "restore", "no-crash"
+    ),
+}
 
 
 def inner_code(code, name):
@@ -111,7 +167,7 @@ def inner_code(code, name):
 @contextlib.contextmanager
 def planted(bug):
     """Replace the code of the edited function, which also reaches the modules that have imported it by name."""
-    edit = (BUGS | LIVENESS_BUGS)[bug]
+    edit = (BUGS | LIVENESS_BUGS | RECOVERY_BUGS)[bug]
     target = importlib.import_module(f"kubus.{edit.module}")
     source = inspect.getsource(target)
     assert source.count(edit.correct) == 1, f"adapt {bug!r} to the current source of {edit.module}"

@@ -15,6 +15,7 @@ from kubus.simulation.campaign.seeded_run import run_seed
 from kubus.simulation.faults.plan import FAULT_KINDS
 from kubus.simulation.liveness.plan import PERMANENT_KINDS
 from kubus.simulation.membership.plan import MEMBER_FAULT_KINDS
+from kubus.simulation.recovery.disasters import DISASTER_KINDS
 
 
 def options(nodes=3):
@@ -29,6 +30,11 @@ def liveness_options():
 def membership_options(*, is_liveness=False):
     kinds = PERMANENT_KINDS if is_liveness else MEMBER_FAULT_KINDS
     return replace(liveness_options(), fault_kinds=list(kinds), is_liveness=is_liveness, changes_members=True)
+
+
+def recovery_options(*, is_liveness=False):
+    kinds = PERMANENT_KINDS if is_liveness else DISASTER_KINDS
+    return replace(options(), fault_kinds=list(kinds), is_liveness=is_liveness, is_recovery=True)
 
 
 def trace_hashes_of_two_processes(seeds):

@@ -41,7 +41,7 @@ class Exits(kubus.Actor):
     async def start(self):
         os._exit(9)
 """
-PLAIN, WITH_MANIFESTS, CHECK, WITH_ACTOR, LIVENESS, MEMBERSHIP = examples("simulation.md")
+PLAIN, WITH_MANIFESTS, CHECK, WITH_ACTOR, LIVENESS, MEMBERSHIP, RECOVERY = examples("simulation.md")
 SIMULATE = ("chaos", "--simulate")
 
 
@@ -102,6 +102,11 @@ def test_the_liveness_example_passes_with_three_and_five_masters(kubus):
 def test_the_membership_example_changes_the_members(kubus):
     report = kubus(*words_of(MEMBERSHIP)).stdout
     assert "2 of 2 seeds passed" in report and len(re.findall(r"[1-9]\d* changes of the membership", report)) == 2
+
+
+def test_the_recovery_example_loses_writes_twice_in_each_seed(kubus):
+    report = kubus(*words_of(RECOVERY)).stdout
+    assert "2 of 2 seeds passed" in report and report.count("faults: 2;") == 2
 
 
 def test_the_cluster_has_the_requested_nodes(kubus):

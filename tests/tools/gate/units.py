@@ -51,7 +51,7 @@ REQUIRED = [
         "simulation",
         7,
         each(SIMULATION + "::test_{}", "seeds_pass liveness_seeds_pass some_membership_seeds_pass")
-        + each("kubus/simulation/test_{}.py", "liveness membership"),
+        + each("kubus/simulation/test_{}.py", "liveness membership recovery"),
         seeds=[Seeds("KUBUS_SIM_SEEDS", 0, 50)],
     ),
     # Clusters
