@@ -6,7 +6,8 @@ system:apiserver.
 """
 
 import asyncio
-from collections.abc import Callable, Sequence
+import contextlib
+from collections.abc import Callable, Collection, Iterator, Sequence
 
 import orjson
 
@@ -133,22 +134,52 @@ APISERVER_USER = Identity("system:apiserver", (SYSTEM_MASTERS_GROUP, AUTHENTICAT
 SYSTEM_NAMESPACES = ("default", "kube-system", "kube-public", "kube-node-lease")
 
 
+# Users' objects can cause these statuses, for example through a policy, a quota or a terminating ServiceCIDR.
+REJECTIONS = (400, 403, 422)
+# A webhook that is down causes the status 500, but so does a bug. It is tolerated only for objects that are retried.
+RETRIED_REJECTIONS = (*REJECTIONS, 500)
+
+
 class BootstrapError(Exception):
     """An object that the cluster requires could not be written."""
 
+    def __init__(self, message: str, status: int) -> None:
+        super().__init__(message)
+        self.status = status
+
+
+@contextlib.contextmanager
+def _tolerating(server: Server, statuses: Collection[int]) -> Iterator[None]:
+    """Let the API server start despite a rejected write, because nobody could remove the cause without it."""
+    try:
+        yield
+    except BootstrapError as error:
+        if error.status not in statuses:
+            raise
+        server.log.warning("cannot write a system object", why=str(error))
+
 
 async def ensure_system_objects(server: Server, handler: RequestHandler, address: tuple[str, int]) -> None:
-    """Create all missing bootstrap objects. Raises BootstrapError."""
+    """Create all missing bootstrap objects, except those that are rejected. Raises BootstrapError."""
     for obj in _system_namespaces():
-        await _create_or_reconcile_object(server, handler, obj)
+        await _create_unless_rejected(server, handler, obj, RETRIED_REJECTIONS)
     await _ensure_rbac_policy(server, handler)
     for obj in system_priority_classes():
-        await _create_or_reconcile_object(server, handler, obj)
-    await _ensure_default_service_cidr(server, handler)
-    await _mark_service_cidr_ready(server, handler)
+        await _create_unless_rejected(server, handler, obj, REJECTIONS)
+    with _tolerating(server, RETRIED_REJECTIONS):
+        await _ensure_default_service_cidr(server, handler)
+        await _mark_service_cidr_ready(server, handler)
     for obj in kubernetes_service.build_service_and_endpoints(server.config, address):
+        await _create_unless_rejected(server, handler, obj, RETRIED_REJECTIONS)
+    with _tolerating(server, REJECTIONS):
+        await _ensure_dns_service(server, handler)
+
+
+async def _create_unless_rejected(
+    server: Server, handler: RequestHandler, obj: Object, statuses: Collection[int]
+) -> None:
+    with _tolerating(server, statuses):
         await _create_or_reconcile_object(server, handler, obj)
-    await _ensure_dns_service(server, handler)
 
 
 async def ensure_cluster_info(
@@ -216,7 +247,7 @@ async def _ensure_rbac_policy(server: Server, handler: RequestHandler) -> None:
     """Create the default roles and then their bindings, each concurrently so that the writes are batched."""
     defaults = policy.default_roles_and_bindings()
     for part in ([obj for obj in defaults if "roleRef" not in obj], [obj for obj in defaults if "roleRef" in obj]):
-        await asyncio.gather(*(_create_or_reconcile_object(server, handler, obj) for obj in part))
+        await asyncio.gather(*(_create_unless_rejected(server, handler, obj, REJECTIONS) for obj in part))
     for name in rbac_reconciliation.OBSOLETE_BINDINGS:
         binding = {"kind": "ClusterRoleBinding", "apiVersion": policy.API_VERSION, "metadata": {"name": name}}
         entry = _find_stored_entry(server, binding)
@@ -322,7 +353,7 @@ async def _send_loopback_or_raise(
 ) -> None:
     status, message = await send_loopback_request(handler, method, path, obj)
     if status not in accept:
-        raise BootstrapError(f"{method} {path}: {message[:500]}")
+        raise BootstrapError(f"{method} {path}: {message[:500]}", status)
 
 
 def _object_path(obj: Object) -> str:
