@@ -72,8 +72,11 @@ class ServiceAllocator:
         _drop_unsupported_fields(spec)
         if _needs_ip(spec):
             await self._assign_ips(obj, spec, allocated)
+        for number, port in enumerate(spec.get("ports") or ()):
+            if port.get("nodePort"):
+                self._check_requested_port(obj, f"spec.ports[{number}].nodePort", port["nodePort"], allocated)
         if _needs_node_ports(spec):
-            await self._assign_node_ports(obj, spec, allocated)
+            await self._assign_node_ports(obj, spec)
         if spec.get("type") == "LoadBalancer" and spec.get("externalTrafficPolicy") == "Local":
             await self._assign_health_check_port(obj, spec, allocated)
         return [self._build_allocation(obj, key) for key in service_allocation_keys(obj) if key not in allocated]
@@ -129,11 +132,8 @@ class ServiceAllocator:
             reason = f"failed to allocate IP {wanted}: provided IP is already allocated"
             raise _invalid_field_error(obj, "spec.clusterIPs", [wanted], reason)
 
-    async def _assign_node_ports(self, obj: Object, spec: Object, allocated: set[bytes]) -> None:
+    async def _assign_node_ports(self, obj: Object, spec: Object) -> None:
         """Assign a Service's node ports. Only a port that the client requested can be shared by several protocols."""
-        for number, port in enumerate(spec.get("ports") or ()):
-            if port.get("nodePort"):
-                self._check_requested_port(obj, f"spec.ports[{number}].nodePort", port["nodePort"], allocated)
         own = _node_ports_in_port_list(spec)
         if spec.get("healthCheckNodePort"):
             own.add(spec["healthCheckNodePort"])
