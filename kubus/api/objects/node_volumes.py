@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 from kubus.api.meta import Object
 from kubus.api.objects.node_selector import matches_selector, node_name_term
 from kubus.api.objects.static_volumes import pinned_nodes
-from kubus.api.objects.volume_matching import node_affinity_of
+from kubus.api.objects.volume_matching import claim_key, node_affinity_of
 
 if TYPE_CHECKING:
     from kubus.api_types.core_v1 import Node, NodeSelector, PersistentVolume
@@ -47,6 +47,6 @@ def describe(volumes: Collection[PersistentVolume | Object], limit: int = MAX_NA
 
 
 def _describe_volume(volume: PersistentVolume | Object) -> str:
-    claim, capacity = volume["spec"].get("claimRef"), (volume["spec"].get("capacity") or {}).get("storage")
-    details = [f"claim {claim['namespace']}/{claim['name']}" if claim else "no claim", capacity]
+    claim, capacity = claim_key(volume), (volume["spec"].get("capacity") or {}).get("storage")
+    details = [f"claim {claim}" if claim else "no claim", capacity]
     return f"{volume['metadata']['name']} ({', '.join(filter(None, details))})"

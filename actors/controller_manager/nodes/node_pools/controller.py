@@ -29,6 +29,7 @@ from kubus.api.objects.drain import eviction_of
 from kubus.api.objects.node_pools import SUPERVISOR, machine_creator, pool_of
 from kubus.api.objects.node_volumes import DISCARD_VOLUMES, describe, node_selector_of, volumes_only_on
 from kubus.api.objects.static_volumes import pinned_nodes
+from kubus.api.objects.volume_matching import claim_key
 from kubus.runtime.cluster_time import Pace
 from kubus.runtime.informer import Informer
 from kubus.runtime.objects import ResourceName
@@ -40,8 +41,7 @@ if TYPE_CHECKING:
 
 def claims_with_local_data(volumes: Collection[PersistentVolume]) -> frozenset[str]:
     """Return the keys of the PVCs whose data is stored on an existing machine. A new Node cannot mount them."""
-    claims = (volume["spec"].get("claimRef") for volume in volumes if node_selector_of(volume) is not None)
-    return frozenset(f"{claim['namespace']}/{claim['name']}" for claim in claims if claim)
+    return frozenset(filter(None, (claim_key(volume) for volume in volumes if node_selector_of(volume) is not None)))
 
 
 def reason_to_keep_machine(node: Node, nodes: Collection[Node], volumes: Collection[PersistentVolume]) -> str:

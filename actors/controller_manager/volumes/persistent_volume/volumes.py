@@ -40,6 +40,8 @@ def reconcile_volume(volume: PersistentVolume, claim: PersistentVolumeClaim | No
     reference = volume["spec"].get("claimRef")
     if not reference or not reference.get("uid"):  # without a UID, the volume is only reserved for a claim
         return None, _set_phase(volume, AVAILABLE)
+    if not reference.get("namespace") or not reference.get("name"):  # nothing can confirm that the claim is gone
+        return None, []
     if claim is None or claim["metadata"]["uid"] != reference["uid"]:
         return _release_and_reclaim(volume)
     named = claim["spec"].get("volumeName")

@@ -50,7 +50,7 @@ RESTARTED = ("apiserver@m1", "scheduler@m1", "controller-manager@m1", "kubelet@n
 WRITABLE_PARTS = ("status", "status", "status", "resize", "ephemeralcontainers", "approval", "finalize")
 # Kubernetes has the status 500 for these too.
 EXPECTED_INTERNAL_ERRORS = re.compile(
-    r"failed calling webhook|more than one PodDisruptionBudget|the spec replicas field"
+    r"failed calling webhook|more than one PodDisruptionBudget|the spec replicas field|range is full"
 )
 
 

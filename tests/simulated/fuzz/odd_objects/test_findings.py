@@ -6,8 +6,17 @@ from kubus.actors.proxy.nftables.family import IPV4, IPV6
 from kubus.actors.proxy.node import node_port_networks
 from kubus.actors.proxy.pod_routes import remote_subnets
 from kubus.api.meta import controller_of, parse_time, rfc3339
+from kubus.api.objects import node_volumes
 from tests.simulated.fuzz.odd_objects.generator import copy, material
-from tests.simulated.fuzz.odd_objects.run import Call, Observer, cluster_with_network_actors, creation, deletion, update
+from tests.simulated.fuzz.odd_objects.run import (
+    Call,
+    Observer,
+    cluster_with_network_actors,
+    creation,
+    deletion,
+    path_of,
+    update,
+)
 
 MAX_INT32, MAX_INT64 = 2**31 - 1, 2**63 - 1
 
@@ -131,3 +140,50 @@ def test_proxy_ignores_a_node_address_that_is_no_ip(text):
     node = {"spec": {"podCIDR": "10.244.1.0/24"}, "status": {"addresses": addresses}}
     assert remote_subnets([node], ()) == {"10.244.1.0/24": "10.0.0.2"}
     assert [node_port_networks([], node, True, family) for family in (IPV4, IPV6)] == [("10.0.0.2",), ()]
+
+
+def restart_api_server(scene):
+    scene.cluster.kill("apiserver@m1")
+    scene.wait(5)
+    assert not scene.faults and scene.send(Call("GET", "/api/v1/namespaces")) != [None]
+
+
+def test_api_server_starts_while_no_range_has_the_address_of_its_service(scene):
+    held = scene.change(*scene.stored("ServiceCIDR"), "metadata", finalizers=["example.com/hold"])
+    scene.must(deletion(held))
+    scene.must(deletion(*scene.stored("Service", "kubernetes")))
+    restart_api_server(scene)
+    scene.change(*scene.stored("ServiceCIDR"), "metadata", finalizers=[])
+    scene.wait(5)
+    assert scene.stored("Service", "kubernetes")
+
+
+def test_api_server_starts_although_a_policy_denies_its_objects(scene):
+    rule = {"apiGroups": ["*"], "apiVersions": ["*"], "operations": ["CREATE"], "resources": ["*"]}
+    head = {"apiVersion": "admissionregistration.k8s.io/v1", "metadata": {"name": "deny"}}
+    spec = {"matchConstraints": {"resourceRules": [rule]}, "validations": [{"expression": "false"}]}
+    scene.must(creation(head | {"kind": "ValidatingAdmissionPolicy", "spec": spec}))
+    spec = {"policyName": "deny", "validationActions": ["Deny"]}
+    scene.must(creation(head | {"kind": "ValidatingAdmissionPolicyBinding", "spec": spec}))
+    for kind, name in (("Service", "kubernetes"), ("ClusterRole", "cluster-admin")):
+        scene.must(deletion(*scene.stored(kind, name)))
+    restart_api_server(scene)
+
+
+@pytest.mark.parametrize("reference", [{"uid": "a", "name": "data"}, {"uid": "a", "namespace": "differ"}])
+def test_volume_with_an_incomplete_claim_reference_is_kept(scene, reference):
+    volume = scene.create("PersistentVolume", "v", claimRef=reference, persistentVolumeReclaimPolicy="Delete")
+    assert not scene.faults and scene.stored("PersistentVolume")[0]["status"]["phase"] != "Released"
+    assert node_volumes.describe([volume]).startswith("v (")
+
+
+def test_requested_node_port_is_checked_although_none_is_allocated(scene):
+    service = scene.create("Service", "web")
+    for port in (service["spec"]["ports"][0]["nodePort"], 22):
+        spec = {
+            "type": "LoadBalancer",
+            "allocateLoadBalancerNodePorts": False,
+            "ports": [{"port": 80, "nodePort": port}],
+        }
+        reply = scene.cluster.request("POST", path_of(service), {"metadata": {"name": "other"}, "spec": spec})
+        assert reply.status == 422 and b"spec.ports[0].nodePort" in bytes(reply.body)
