@@ -13,6 +13,7 @@ import pytest
 
 from kubus.actors.apiserver.monitoring.audit.file import RotatingFile
 from kubus.api.config import AccessConfig, ApiServerConfig, AuditConfig, ClusterConfig, NodeConfig
+from kubus.api.machine.file_opener import named_file_fingerprint
 from kubus.cluster.compose import compose
 from kubus.cluster.keys.child_process import ChildProcess
 from kubus.cluster.up import bringup, control_plane_user, custom_users
@@ -22,6 +23,7 @@ from kubus.runtime.config import ConfigError
 from kubus.runtime.forkserver.drop_privileges import drop_privileges
 from kubus.runtime.forkserver.messages import PrivilegeDropSpec
 from kubus.runtime.linux import libc
+from kubus.runtime.system.files import file_fingerprint
 from kubus.runtime.user_files.files import read_bytes
 from tests.simulated.faults.virtual_time import run
 
@@ -117,9 +119,11 @@ def test_root_opens_only_the_private_files_that_the_config_names(data_dir, tmp_p
     for path in (key, other):
         path.write_text(path.name)
         path.chmod(0o600)
+    fingerprint = file_fingerprint(key)
 
     def work() -> None:
         assert os.geteuid() == USER and read_bytes(key) == b"webhook.key"
+        assert named_file_fingerprint(key) == fingerprint  # so that a replaced file is reloaded
         with pytest.raises((PermissionError, FileNotFoundError)):
             read_bytes(other)
 

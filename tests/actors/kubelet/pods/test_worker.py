@@ -10,6 +10,7 @@ from typing import Any
 import pytest
 
 from kubus.actors.kubelet.containerd.cri.requests import round_up_to_seconds
+from kubus.actors.kubelet.environment.allocation_files import SimulatedPodFiles
 from kubus.actors.kubelet.environment.files import PodFileManager
 from kubus.actors.kubelet.pods import pod as pods
 from kubus.actors.kubelet.pods.kuberuntime.backoff import Backoff
@@ -29,14 +30,14 @@ def test_disk_error_is_retried_without_crashing_the_kubelet(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, what: str
 ) -> None:
     faults = [FULL, FULL]
-    works = getattr(PodFileManager, what)
+    works = getattr(SimulatedPodFiles, what)
 
-    async def failing(self: PodFileManager, *arguments: Any) -> None:
+    async def failing(self: SimulatedPodFiles, *arguments: Any) -> None:
         if faults:
             raise faults.pop()
         await works(self, *arguments)
 
-    monkeypatch.setattr(PodFileManager, what, failing)
+    monkeypatch.setattr(SimulatedPodFiles, what, failing)
 
     async def play(world: World) -> None:
         world.create()
