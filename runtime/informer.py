@@ -196,7 +196,8 @@ class Informer[ObjectT: ReadOnlyObject = Object]:
             try:
                 if not self._version:
                     await self._relist()
-                await self._watch_changes()
+                with retries.succeeding_after(HEALTHY_AFTER_S):
+                    await self._watch_changes()
             except VersionExpiredError:
                 self._version = ""
                 self._log.info("watch expired; relisting", informer=self.name)

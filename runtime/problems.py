@@ -30,10 +30,15 @@ def set_problem(summary: str, *causes: str) -> None:
 
 
 def add_permanent_problem(summary: str, cause: str) -> None:
-    """Record a failure that is not retried until the actor restarts."""
+    """Record a failure that outlasts the current task. It ends with `end_problem`, or when the actor restarts."""
     causes = environment.current().local(_Problems).setdefault((None, summary), [])
     if cause not in causes:
         causes.append(cause)
+
+
+def end_problem(summary: str, task: asyncio.Task[object] | None = None) -> None:
+    """End a problem that `task` has reported, or a permanent one."""
+    environment.current().local(_Problems).pop((task, summary), None)
 
 
 def current_problems(*others: str) -> list[str]:

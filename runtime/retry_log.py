@@ -1,10 +1,12 @@
 """Logging for a step that a loop retries for as long as it fails."""
 
-from collections.abc import Callable
+import asyncio
+from collections.abc import Awaitable, Callable, Iterator, Sequence
+from contextlib import contextmanager
 from typing import Any
 
 from kubus.runtime import environment
-from kubus.runtime.problems import set_problem
+from kubus.runtime.problems import end_problem, set_problem
 
 WARN_AFTER_S = 30.0  # longer than the restart of a component or a leader election
 WARN_INTERVAL_S = 300.0  # so that a long outage does not fill the log
@@ -39,3 +41,38 @@ class RetryLog:
         if self._failing_since_s is not None:
             self._failing_since_s = None
             set_problem(self._message)
+
+    @contextmanager
+    def succeeding_after(self, duration_s: float) -> Iterator[None]:
+        """Count a step that ends only when it fails, such as a watch, as a success once it has lasted this long."""
+        if self._failing_since_s is None:
+            yield
+            return
+        task = asyncio.current_task()
+
+        def succeed() -> None:
+            self._failing_since_s = None
+            end_problem(self._message, task)
+
+        timer = asyncio.get_running_loop().call_later(duration_s, succeed)
+        try:
+            yield
+        finally:
+            timer.cancel()
+
+
+async def retry_until_solved(
+    summary: str, attempt: Callable[[], Awaitable[Sequence[str]]], log: Any, interval_s: float
+) -> None:
+    """Repeat a step of an actor's start while it returns causes of a failure, which are a problem until then."""
+    reported: Sequence[str] = ()
+    while True:
+        causes = await attempt()
+        set_problem(summary, *causes)
+        if not causes:
+            return
+        for cause in causes:
+            if cause not in reported:
+                log.warning("degraded", problem=f"{summary}: {cause}")
+        reported = causes
+        await asyncio.sleep(interval_s)

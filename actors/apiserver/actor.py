@@ -123,17 +123,17 @@ from kubus.runtime.clock import ClusterClock
 from kubus.runtime.exposition import Collector
 from kubus.runtime.histograms import DurationHistograms
 from kubus.runtime.linux import libc
-from kubus.runtime.problems import add_permanent_problem
 from kubus.runtime.process import logging
+from kubus.runtime.retry_log import retry_until_solved
 from kubus.runtime.system.files import write_if_changed
 from kubus.runtime.system.followed_file import POLL_INTERVAL_S, FollowedFile
 from kubus.runtime.time_slice import run_in_slices
-from kubus.runtime.tls import ReloadingContext
 from kubus.runtime.user_files.files import UserFileError
 
 EVENTS_STORAGE_PREFIX = b"/registry/events/"  # shared by the core and events.k8s.io groups
 LEASES_STORAGE_PREFIX = b"/registry/coordination.k8s.io/leases/"
 PACKING_TICK_S = 4.0  # the changed Pods of this time stay unpacked, which is about 30 MB at the highest write rate
+LISTEN_RETRY_S = 2.0  # while another program has the port for Pods
 BOOKMARK_TICK_S = 5.0  # granularity of the bookmark period
 
 
@@ -201,7 +201,8 @@ class ApiServerActor(Actor):
         self._for_pods = address_for_pods(config, self.setup.node)
         self._advertised = advertised_address(config, self.setup.node, Address(*self._https.address))
         self._server.advertised_address = str(self._advertised)
-        self._https_for_pods = self._open_listener_for_pods(self._dispatcher, tls)
+        self._tls = tls
+        self._https_for_pods: HttpsServer | None = None
         self._register_metrics()
         await self._load_and_serve(config, nodes, pki)
 
@@ -282,9 +283,9 @@ class ApiServerActor(Actor):
         self.server.register(WaitForAccessRequest, partial(wait_for_access, self._server, identities))
         self.server.register(SelectingPolicyRequest, partial(find_selecting_policy, self.cache))
         self._https.start()
-        if self._https_for_pods is not None:
-            self._https_for_pods.start()
-            self.spawn(self._https_for_pods.close_idle_connections(), "Pod connection sweep")
+        if await self._listen_for_pods():
+            summary = "Pods on this machine cannot reach the API server"
+            self.spawn(retry_until_solved(summary, self._listen_for_pods, self.log, LISTEN_RETRY_S), "Pod listener")
         host, port = self._https.address
         write_if_changed(self.dir / "endpoint", f"{Address(host, port)}\n")
         self.spawn(self._https.close_idle_connections(), "connection sweep")
@@ -396,17 +397,18 @@ class ApiServerActor(Actor):
     def _serves_resource_metrics(self, config: ClusterConfig) -> bool:
         return config.resource_metrics is not False
 
-    def _open_listener_for_pods(self, dispatcher: HttpDispatcher, tls: ReloadingContext) -> HttpsServer | None:
-        """Open a second HTTPS listener for the Pods on this machine if they cannot reach the main listener."""
+    async def _listen_for_pods(self) -> list[str]:
+        """Open a second HTTPS listener if this machine's Pods cannot reach the main one. Return the errors."""
         if self._for_pods is None or sys.platform != "linux":
-            return None
+            return []
         try:
             listener = open_listening_socket(*self._for_pods, is_shared=self._is_shared, is_early=True)
         except ListenError as error:
-            self.log.warning("failed to open the API server listener for Pods", error=str(error))
-            add_permanent_problem("Pods on this machine cannot reach the API server", str(error))
-            return None
-        return HttpsServer(dispatcher, listener, tls)
+            return [str(error)]
+        self._https_for_pods = HttpsServer(self._dispatcher, listener, self._tls)
+        self._https_for_pods.start()
+        self.spawn(self._https_for_pods.close_idle_connections(), "Pod connection sweep")
+        return []
 
     def _open_keyring(self, pki: Path, config: ApiServerConfig) -> Keyring:
         """Load the keys for encryption at rest. Raises InvalidConfigurationError if they are invalid."""

@@ -67,7 +67,8 @@ from kubus.runtime import tracing
 from kubus.runtime.actor import Actor, Setup
 from kubus.runtime.informer import Informer
 from kubus.runtime.offload import is_large_data, run_in_thread, run_in_thread_if
-from kubus.runtime.problems import add_permanent_problem, set_problem
+from kubus.runtime.problems import set_problem
+from kubus.runtime.retry_log import retry_until_solved
 from kubus.runtime.system.command import CommandError, run
 
 if TYPE_CHECKING:
@@ -198,9 +199,6 @@ class ProxyActor(Actor):
         self.server.register(BlockedFlowsRequest, self._report_blocked_flows)
         if not self.simulated:
             self._problems = await kernel.enable_forwarding(self._families)
-            for problem in self._problems:
-                self.log.warning("degraded", problem=problem)
-                add_permanent_problem("cannot configure the kernel", problem)
             self.spawn(self._maintain_service_routes(), "route")
             self.spawn(self._maintain_addresses(), "addresses")
             has_own_network = node_config_from_settings(self.setup.settings).own_network
@@ -216,7 +214,7 @@ class ProxyActor(Actor):
                 )
             self.spawn(self._detect_flushed_rules(), "look")
             self.spawn(self._delete_stale_flows(), "conntrack")
-            self.spawn(self._configure_conntrack(), "conntrack settings")
+            self.spawn(self._configure_kernel(), "kernel settings")
             if self._serves_services:  # otherwise kube-proxy needs the port
                 self.spawn(self._checks.serve(), "health")
             self.spawn(self._run_after_first_rule_sync(self._firewall.run), "firewall")
@@ -500,14 +498,20 @@ class ProxyActor(Actor):
             return self._apiservers
         return [*self._apiservers, *(each for each in cluster_dns.addresses_of(service) if each in self._dns)]
 
-    async def _configure_conntrack(self) -> None:
+    async def _configure_kernel(self) -> None:
+        """Configure conntrack, and repeat the settings that have failed, which an administrator may make possible."""
+        lacks_forwarding = bool(self._problems)
+
+        async def configure() -> list[str]:
+            self._problems = await kernel.enable_forwarding(self._families) if lacks_forwarding else []
+            try:
+                kernel.configure_tcp_tracking()
+            except CommandError as error:
+                self._problems.append(f"{error}; a delayed TCP segment can reset a connection to a Service")
+            return self._problems
+
         await self._first_sync_done.wait()
-        try:
-            kernel.configure_tcp_tracking()
-        except CommandError as error:
-            self._problems.append(f"{error}; a delayed TCP segment can reset a connection to a Service")
-            self.log.warning("degraded", problem=self._problems[-1])
-            add_permanent_problem("cannot configure the kernel", self._problems[-1])
+        await retry_until_solved("cannot configure the kernel", configure, self.log, MAX_RETRY_DELAY_S)
 
     async def _delete_stale_flows(self) -> None:
         """Delete the conntrack entries of UDP flows to removed endpoints after each rule sync."""

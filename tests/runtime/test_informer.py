@@ -2,13 +2,16 @@
 
 import asyncio
 import contextlib
+import functools
 
 import pytest
 
 from kubus.bus import StreamLost
 from kubus.runtime.clock import SystemClock
-from kubus.runtime.informer import RELIST_BATCH_SIZE, Informer
+from kubus.runtime.informer import HEALTHY_AFTER_S, RELIST_BATCH_SIZE, Informer
 from kubus.runtime.lister_watcher import ListedPage, ListWatchError, VersionExpiredError
+from kubus.runtime.problems import current_problems
+from kubus.runtime.retry_log import RetryLog
 from tests.simulated.faults import virtual_time
 
 
@@ -82,6 +85,21 @@ def test_an_informer_lists_and_then_follows_changes():
             ]  # fmt: skip
 
     asyncio.run(scenario())
+
+
+def test_the_problem_of_an_outage_ends_while_the_resumed_watch_lasts(monkeypatch):
+    async def scenario():
+        log = functools.partial(RetryLog, monotonic=asyncio.get_running_loop().time)
+        monkeypatch.setattr("kubus.runtime.informer.RetryLog", log)
+        source = Scripted(("list", [], "1"), *[("watch", "1", StreamLost("outage"))] * 20)
+        running = asyncio.ensure_future(Informer(source, name="test", clock=SystemClock()).run())
+        await source.done.wait()
+        assert "test: outage" in "".join(current_problems())
+        await asyncio.sleep(HEALTHY_AFTER_S + 1)
+        assert "test: outage" not in "".join(current_problems()) and not running.done()
+        running.cancel()
+
+    virtual_time.run(scenario())
 
 
 def test_a_lost_watch_resumes_where_it_was():

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 from kubus.actors.kubelet.streaming.namespace import connect
 from kubus.actors.kubelet.streaming.process import UnreachableError
 from kubus.node.standard_paths import MACHINE_NETWORK_NAMESPACE
-from kubus.runtime.problems import add_permanent_problem
+from kubus.runtime.retry_log import retry_until_solved
 from kubus.runtime.socket_copy import join_streams
 from kubus.runtime.supervisor.datadir import lock_holder_pid
 
@@ -18,6 +18,7 @@ if TYPE_CHECKING:
     from structlog.typing import FilteringBoundLogger
 
 LOOPBACK = "127.0.0.1"
+LISTEN_RETRY_S = 2.0  # while another program has the port
 MAX_CONNECTIONS = 64  # far more than containerd opens; further clients are disconnected
 
 
@@ -30,15 +31,22 @@ class RegistryRelay:
 
     async def run(self, relay_ports: Mapping[int, int]) -> None:
         """Relay connections until canceled. `relay_ports` maps each port on the host to the relay's listening port."""
-        with contextlib.ExitStack() as servers:
-            for target, port in relay_ports.items():
+        closed = dict(relay_ports)
+
+        async def listen() -> list[str]:
+            errors = []
+            for target, port in list(closed.items()):
                 try:
                     server = await asyncio.start_server(functools.partial(self._relay, target), LOOPBACK, port)
                 except OSError as error:
-                    self._log.warning("cannot relay image pulls", to=f"localhost:{target}", problem=str(error))
-                    add_permanent_problem(f"cannot relay image pulls to localhost:{target}", str(error))
+                    errors.append(f"to localhost:{target}: {error}")
                 else:
                     servers.callback(server.close)
+                    del closed[target]
+            return errors
+
+        with contextlib.ExitStack() as servers:
+            await retry_until_solved("cannot relay image pulls", listen, self._log, LISTEN_RETRY_S)
             await asyncio.Event().wait()
 
     def _machine_namespace(self) -> Path:

@@ -86,7 +86,7 @@ from kubus.api.quantity import bytes_of, cpu_millis
 from kubus.node.images.pull_records import PullRecords, VerificationPolicy
 from kubus.node.standard_paths import runtime_socket
 from kubus.runtime import cluster_time, environment
-from kubus.runtime.problems import add_permanent_problem
+from kubus.runtime.problems import add_permanent_problem, end_problem
 from kubus.runtime.workqueue import RetryLimiter
 
 if TYPE_CHECKING:
@@ -261,13 +261,16 @@ class NodeKubelet:
         """Return the Node labels that identify the directory of local volumes, or that mark it as unavailable."""
         if self._shared.services is None:
             return {STORE_LABEL + SIMULATED_STORE: "true"}
+        summary = "cannot initialize the volume store"
         try:
             self.store.record_whether_node_was_upgraded()
-            return self.store.labels()
+            labels = self.store.labels()
         except OSError as error:
-            self._shared.log.error("cannot initialize the volume store", path=str(self.store.root), error=str(error))
-            add_permanent_problem("cannot initialize the volume store", str(error))
+            self._shared.log.error(summary, path=str(self.store.root), error=str(error))
+            add_permanent_problem(summary, str(error))
             return {INSTANCE_LABEL: "unavailable"}
+        end_problem(summary)
+        return labels
 
     def _worker_dependencies(self) -> WorkerDependencies:
         shared, driver = self._shared, self.driver

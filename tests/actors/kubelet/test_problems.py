@@ -1,11 +1,14 @@
 """Failures of the kubelet that concern no API object are problems of the actor, for as long as they last."""
 
 import asyncio
+import socket
 from unittest.mock import AsyncMock, Mock
 
 import pytest
 
+from kubus.actors.kubelet.images import registry_relay
 from kubus.actors.kubelet.logs import rotation
+from kubus.actors.kubelet.node.node_kubelet import NodeKubelet
 from kubus.actors.kubelet.plugins import watcher
 from kubus.actors.kubelet.pods.config.static_pods import StaticPods
 from kubus.actors.kubelet.runtime.runtime import ContainerRuntimeError
@@ -63,3 +66,26 @@ def test_a_log_that_cannot_be_rotated(tmp_path, monkeypatch):
 def test_a_port_without_a_certificate(tmp_path):
     assert open_port(10250, tmp_path, Mock(), Mock()) is None
     assert "cannot open the HTTPS port" in "".join(current_problems())
+
+
+def test_a_relay_takes_its_port_once_that_is_free(tmp_path, monkeypatch):
+    async def scenario():
+        with socket.create_server(("127.0.0.1", 0)) as other:
+            port = other.getsockname()[1]
+            running = asyncio.ensure_future(registry_relay.RegistryRelay(tmp_path, Mock()).run({5000: port}))
+            await until(lambda: "cannot relay image pulls: to localhost:5000" in "".join(current_problems()))
+        await until(lambda: not current_problems())
+        with pytest.raises(OSError, match="in use"):
+            socket.create_server(("127.0.0.1", port))
+        running.cancel()
+
+    monkeypatch.setattr(registry_relay, "LISTEN_RETRY_S", 0.01)
+    asyncio.run(scenario())
+
+
+def test_a_volume_store_that_cannot_be_initialized():
+    node = Mock()
+    node.store.labels.side_effect = [OSError("the disk is not mounted"), {"a": "b"}]
+    NodeKubelet._local_storage_node_labels(node)
+    assert current_problems() == ["cannot initialize the volume store: the disk is not mounted"]
+    assert NodeKubelet._local_storage_node_labels(node) == {"a": "b"} and current_problems() == []
