@@ -273,8 +273,8 @@ def restore(
 ) -> None:
     """Restore FILE to a stopped cluster, or to a new data directory.
 
-    `kubus up` then starts the cluster as it was saved. With --config, the restored cluster can have different datastore
-    members than the saved one. Each member starts with the saved API objects.
+    `kubus up` then starts the cluster as it was saved, with the datastore members that had a vote. With --config, the
+    restored cluster can have other members. Each member starts with the saved API objects.
 
     In an existing cluster, the command stops the containers, and moves the datastore and whatever else the snapshot
     replaces to DATA/replaced/. Other volumes, images and files stay. An interrupted restore can be run again.
@@ -384,6 +384,8 @@ def _print_restore_summary(plan: RestorePlan, replaced: Path | None) -> None:
         echo(f"  state actors: {', '.join(plan.here)} (of {len(plan.members)} in total)")
     if plan.here and plan.here != plan.members:
         echo(f"  the other state actors must be restored from the same objects: --state-from {plan.state.path}")
+    if plan.joining and not plan.volumes_only:
+        echo(f"  not members in the snapshot, so they have to join: {', '.join(plan.joining)}")
     if not plan.volumes_only and path_exists(data_dir / OFFSET_FILE):
         echo("  the cluster's time is as far ahead as when it was saved")
     if not plan.has_keys and not path_exists(data_dir / "pki"):
@@ -399,5 +401,6 @@ def _print_restore_summary(plan: RestorePlan, replaced: Path | None) -> None:
             lines = inventory.format_size_lines(sizes, kept.claims)
             echo("\n".join(["It has the only copy of what was written to these volumes after the snapshot:", *lines]))
     is_member = any(f"state@{node}" in plan.members for node in plan.nodes)
-    joining = f" --bundle FILE{' --join' if is_member else ''}" if not last_config_path(data_dir) else ""
-    echo(f"Start it with `kubus up{joining}`.")
+    bundle = "" if last_config_path(data_dir) else " --bundle FILE"
+    join = " --join" if (bundle and is_member) or plan.joining else ""
+    echo(f"Start it with `kubus up{bundle}{join}`.")

@@ -44,6 +44,7 @@ from kubus.api.machine.state_inventory import (
     Use,
 )
 from kubus.api.machine.volume_store import CLAIMS, DISKS, STORES, VOLUMES
+from kubus.bus.address import node_of
 from kubus.cluster.backup import file_trees, image_stores, inventory, node_files, unclaimed_volumes, untracked_volumes
 from kubus.cluster.backup.inventory import PersistentVolume
 from kubus.cluster.backup.restore_transaction import RestoreTransaction
@@ -119,6 +120,12 @@ class RestorePlan:
         return self.options.volumes_only
 
     @property
+    def joining(self) -> list[str]:
+        """The state actors on this machine that are not members, and so start without data."""
+        local = local_nodes(self.config, self.nodes)
+        return [name for name in _state_actors(self.config) if node_of(name) in local and name not in self.members]
+
+    @property
     def has_keys(self) -> bool:
         return any(file.path.startswith(f"{PKI_DIR}/") for file in self.archive.files)
 
@@ -163,8 +170,8 @@ def plan_restore(file: Path, data_dir: Path, options: RestoreOptions) -> Restore
     if unknown := sorted(set(nodes) - set(config.nodes)):
         raise RestoreError(f"the config has no node {', '.join(unknown)}")
     local = local_nodes(config, nodes)
-    members = [f"state@{node}" for node in nodes_of_role(config, "state")]
-    here = [f"state@{node}" for node in nodes_of_role(config, "state") if node in local and not options.volumes_only]
+    members = _restored_members(config, state, is_saved_config=options.config is None)
+    here = [name for name in members if node_of(name) in local and not options.volumes_only]
     wants_images = contents.has_images and options.images
     waiting = [name for name in contents.images if fnmatch(name, image_stores.PENDING_IMAGE_ARCHIVES_GLOB)]
     needs_import = wants_images and len(contents.images) > len(waiting)
@@ -176,12 +183,35 @@ def plan_restore(file: Path, data_dir: Path, options: RestoreOptions) -> Restore
         _check_can_replace_cluster(plan)
     if not options.volumes_only:
         _check_source_of_api_objects(plan)
+    if plan.joining:  # as with `kubus up --join`; initial members would create a second, empty datastore
+        settings = msgspec.structs.replace(config.state, initial_members=members)
+        plan = dataclasses.replace(plan, config=msgspec.structs.replace(config, state=settings))
     if here and here == members:
         restoration.skip_used_revisions(state, time.time())
     if here:
         untracked_volumes.mark_as_written(state)
         unclaimed_volumes.retain(state)
     return plan
+
+
+def _state_actors(config: ClusterConfig) -> list[str]:
+    return [f"state@{node}" for node in nodes_of_role(config, "state")]
+
+
+def _restored_members(config: ClusterConfig, state: Archive, *, is_saved_config: bool) -> list[str]:
+    """Return the state actors that voted in the snapshot, and those that the user's own config adds.
+
+    Any other one had yet to join, or had been removed. The restored datastore could wait for its vote for good.
+    """
+    configured = known = _state_actors(config)
+    votes = state.restored_state.members if state.manifest.inventory.has_state else {}
+    if not votes:  # the first releases did not save them
+        return configured
+    if not is_saved_config:
+        known = []
+        with contextlib.suppress(RestoreError):  # saved by an etcd client, so only the user's config counts
+            known = _state_actors(read_saved_config(state))
+    return [name for name in configured if votes.get(name) or name not in known] or configured
 
 
 def check_is_same_cluster(snapshot: Archive, data_dir: Path) -> None:
@@ -294,8 +324,8 @@ def _check_source_of_api_objects(plan: RestorePlan) -> None:
     if not plan.here:
         if manifest.inventory.has_state and set(plan.nodes) != set(manifest.inventory.nodes):
             raise RestoreError(
-                f"none of {', '.join(sorted(plan.nodes))} has a state actor; restore a snapshot that was saved on "
-                "this machine, or join it with a bundle"
+                f"none of {', '.join(sorted(plan.nodes))} has a member of the datastore; restore a snapshot that was "
+                "saved on this machine, or join it with a bundle"
             )
         return
     if not plan.state.manifest.inventory.has_state:
@@ -381,8 +411,9 @@ def _write_state_and_files(plan: RestorePlan, transaction: RestoreTransaction) -
             if not has_no_files(path):
                 transaction.set_aside(path.relative_to(plan.data_dir))
     files = {file.path: file for file in _relocated_files(plan)}
-    if plan.here:
+    if plan.here or plan.joining:
         files |= {file.path: file for file in _files_for_restored_objects(plan)}
+    if plan.here:
         begun = restoration.group_for_restored_cluster(plan.state, plan.members)
         for name in plan.here:
             restoration.restore_member(transaction.staging / name, plan.state, begun)

@@ -60,14 +60,14 @@ def stopped(tmp_path, kubus):
     the volume that is named after it.
     """
 
-    def create(node: str = "", objects: Sequence[Put] = ()) -> Path:
+    def create(node: str = "", objects: Sequence[Put] = (), votes: dict[str, bool] | None = None) -> Path:
         machine = StateMachine()
         volumes = [
             *(_volume(f"pv-{name}", "kubus.dev/hostpath") for name in ("m1", "m2", "w1")),
             _volume("pv-csi", "csi"),
         ]
         machine.apply(1, TxnCommand(Txn([], [*volumes, *objects])))
-        taken = image.capture_state(machine, 1)
+        taken = image.capture_state(machine, 1, votes)
         manifest = archive.manifest_from_header(taken.head, "kubus", "state@m1", "2026-01-01T00:00:00Z")
         manifest = msgspec.structs.replace(manifest, inventory=archive.BackupInventory([node] if node else []))
         encryption = shared_keys.render_encryption_file(

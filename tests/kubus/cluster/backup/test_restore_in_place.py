@@ -15,8 +15,9 @@ from kubus.actors.state.snapshots.offline import read_stopped_member
 from kubus.cluster.backup import snapshot_restore
 from kubus.cluster.backup.restore_transaction import RestoreTransaction
 from kubus.cluster.keys import pki
+from kubus.cluster.up.records import recorded_config
 from kubus.runtime.supervisor.datadir import DataDir
-from tests.kubus.cluster.backup.conftest import ONE
+from tests.kubus.cluster.backup.conftest import ONE, SEVERAL
 
 pytestmark = pytest.mark.processes
 
@@ -165,6 +166,27 @@ def test_several_masters_restore_their_own_files_and_the_same_objects(stopped, k
         assert f"Kept volumes:\n  pv-{node}" in kubus(f"snapshot restore {node}.snapshot --data-dir {node} {flags}")
         assert Path(node, "pki/own.key").read_text() == node
     assert Path("m1/actors/state@m1/group").read_text() == Path("m2/actors/state@m2/group").read_text() != old_group
+
+
+def test_only_the_voters_of_the_snapshot_become_members(stopped, kubus):
+    data_dir = stopped("m1", votes={"state@m1": True, "state@m2": False})  # m2 is catching up, and m3 never came
+    assert read_stopped_member(data_dir / "actors/state@m1").members == {"state@m1": True}
+    kubus("snapshot save m1.snapshot --data-dir m1")
+    assert "state@m1 (of 1 in total)" in kubus("snapshot restore m1.snapshot --data-dir m1")
+
+    m4 = msgspec.structs.replace(SEVERAL.nodes["m1"], address="10.0.0.5")
+    grown = msgspec.structs.replace(SEVERAL, nodes=SEVERAL.nodes | {"m4": m4})
+    options = snapshot_restore.RestoreOptions(grown, ("m1",))
+    assert snapshot_restore.plan_restore(Path("m1.snapshot"), Path("new"), options).members == ["state@m1", "state@m4"]
+
+
+def test_a_machine_whose_member_the_snapshot_lacks_has_to_join(stopped, kubus):
+    kubus(f"snapshot save m1.snapshot --data-dir {stopped('m1', votes={'state@m1': True})}")
+    kubus(f"snapshot save m2.snapshot --data-dir {stopped('m2')}")
+    output = kubus("snapshot restore m2.snapshot --state-from m1.snapshot --data-dir m2")
+    assert "they have to join: state@m2" in output and "Start it with `kubus up --join" in output
+    assert not Path("m2/actors/state@m2").exists() and "key-of-m1" in Path("m2/pki/encryption.yaml").read_text()
+    assert recorded_config(Path("m2")).state.initial_members == ["state@m1"]
 
 
 def test_a_running_cluster_and_another_cluster_are_refused(changed, kubus):
