@@ -14,12 +14,13 @@ import asyncio
 import time
 from collections.abc import Collection, Mapping
 from contextlib import closing
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 
 import msgspec
 
 from kubus.actors.state.group.group import RETIRED_ROLE, cluster_reset_message
+from kubus.actors.state.group.roster import PREFIX as ROSTER_PREFIX
 from kubus.actors.state.messages import StatusReply
 from kubus.actors.state.snapshots.offline import StoppedMemberState, UnreadableStateError, read_stopped_member
 from kubus.actors.state.snapshots.restoration import write_single_member_group
@@ -32,6 +33,7 @@ from kubus.bus.address import node_of, with_server_name
 from kubus.cluster.client.identity import create_bus_client
 from kubus.cluster.control_plane import founders, reset_record, state_copies
 from kubus.cluster.control_plane.reset_record import ResetRecord
+from kubus.cluster.control_plane.roster import decode_roster
 from kubus.cluster.keys import bus_keys
 from kubus.cluster.placement import local_nodes
 
@@ -96,7 +98,7 @@ def begin_reset(data_dir: Path, plan: ResetPlan) -> ResetRecord:
 def finish_reset(data_dir: Path, record: ResetRecord) -> None:
     """Complete a datastore reset that has begun. Idempotent. Raises OSError, BadKeys or UnreadableStateError."""
     copy = data_dir / record.copy
-    survivor = read_stopped_member(copy / "actors" / record.survivor)
+    survivor = _with_earlier_resets(read_stopped_member(copy / "actors" / record.survivor))
     for name in (record.survivor, *record.lost):
         state_copies.empty_state_directory(data_dir, name)
     write_single_member_group(data_dir / "actors" / record.survivor, survivor, time.time())
@@ -105,6 +107,17 @@ def finish_reset(data_dir: Path, record: ResetRecord) -> None:
         _replace_node_keys(bus_keys.key_directory(data_dir), node, previous, was_member=f"state@{node}" in record.lost)
     (data_dir / ROSTER_COPY.pattern).unlink(missing_ok=True)  # it has the keys of the lost members
     reset_record.write(data_dir, msgspec.structs.replace(record, is_finished=True))
+
+
+def _with_earlier_resets(member: StoppedMemberState) -> StoppedMemberState:
+    """A member that joined after a reset knows of it only from the roster, and a worker may have missed both resets."""
+    stored = member.machine.store.get(ROSTER_PREFIX + member.group.cluster_id.encode())
+    try:
+        earlier = decode_roster(stored.value if stored else b"").replaced_ids
+    except ValueError:  # the reset replaces the roster, and must work without it
+        return member
+    replaced_ids = list(dict.fromkeys([*earlier, *member.group.replaced_ids]))
+    return replace(member, group=msgspec.structs.replace(member.group, replaced_ids=replaced_ids))
 
 
 def _replace_node_keys(directory: Path, node: str, previous: Mapping[str, bytes], *, was_member: bool) -> None:

@@ -45,6 +45,7 @@ class Master(msgspec.Struct, frozen=True, omit_defaults=True):
 class Roster(msgspec.Struct, frozen=True, omit_defaults=True):
     masters: dict[str, Master] = {}
     shared_key: str = ""  # the public key of SHARED_KEY_NAME
+    replaced_ids: list[str] = []  # the datastore's cluster IDs before each reset
 
 
 def decode_roster(data: bytes) -> Roster:

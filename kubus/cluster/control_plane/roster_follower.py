@@ -24,8 +24,8 @@ from kubus.bus import BusError, Client, Context, RemoteError, ZmqTransport
 from kubus.bus.address import with_server_name
 from kubus.cluster.client.identity import create_bus_client
 from kubus.cluster.compose import compose
+from kubus.cluster.control_plane import founders, roster_store
 from kubus.cluster.control_plane import roster as rules
-from kubus.cluster.control_plane import roster_store
 from kubus.cluster.control_plane.members import NoLeaderError
 from kubus.cluster.control_plane.roster import Roster, describe_missed
 from kubus.cluster.control_plane.roster_messages import (
@@ -50,7 +50,10 @@ LEADER_TIMEOUT_S = 1.0  # the next round tries again
 
 
 class RosterFollower:
-    """`on_change` gets the config after its nodes have changed, and `on_excluded` why this machine must stop."""
+    """`on_change` gets the config after its nodes have changed, and `on_excluded` why this machine must stop.
+
+    `note` gets messages for a user who waits for the start.
+    """
 
     def __init__(
         self,
@@ -58,12 +61,14 @@ class RosterFollower:
         nodes: LocalNodeManager,
         on_change: Callable[[ClusterConfig], None],
         on_excluded: Callable[[str], None],
+        note: Callable[[str], None],
     ) -> None:
         self._supervisor, self._nodes, self._on_change, self._on_excluded = supervisor, nodes, on_change, on_excluded
-        self._data_dir = supervisor.cluster.data_dir
+        self._data_dir, self._note = supervisor.cluster.data_dir, note
         self._stored = roster_store.read_copy(self._data_dir)
         self._roster = rules.decode_roster(self._stored.data)
         self._failure = ""  # of the last round
+        self._refused: Roster | None = None  # offered by a restored datastore while no known member responds
         self._adopting = asyncio.Lock()
         self._is_newer = asyncio.Event()  # than the roster that was last offered
         self._confirmed: dict[str, int] = {}  # the revision that each node of another machine has
@@ -86,14 +91,16 @@ class RosterFollower:
             has_worked, self._failure = False, str(error)
         return has_worked
 
-    async def introduce(self, progress: Callable[[str], None], note: Callable[[str], None]) -> None:
+    async def introduce(self, progress: Callable[[str], None]) -> None:
         """Make the other machines use the nodes of this one, which have just joined."""
         if not await self.refresh():
-            note("The other machines have not learned of this one yet. They will when the datastore has a quorum.")
+            self._note(
+                "The other machines have not learned of this one yet. They will when the datastore has a quorum."
+            )
             return
         progress("Waiting for the other machines to learn of this one.")
         for line in describe_missed(await self.offer()):
-            note(line)
+            self._note(line)
 
     async def _fetch_and_enter(self, ask: int | None) -> bool:
         endpoints = roster_store.member_endpoints(self._supervisor.directory)
@@ -155,12 +162,16 @@ class RosterFollower:
 
     async def _poll(self) -> None:
         backoff = ExponentialBackoff(FIRST_RETRY_S, POLL_INTERVAL_S)
-        is_settled = False
+        is_settled, noted = False, ""
         for number in itertools.count():
             is_settled = await self.refresh(ask=number if is_settled else None)
-            set_problem("cannot follow the control-plane nodes", self._failure, *self._describe_conflicts())
             if is_settled:
+                self._refused = None
                 backoff.reset()
+            set_problem("cannot follow the control-plane nodes", self._failure, *self._describe_conflicts())
+            set_problem("no known member of the datastore responds", refusal := self._describe_refusal())
+            if refusal not in ("", noted):
+                self._note(noted := refusal)
             await asyncio.sleep(POLL_INTERVAL_S if is_settled else backoff.step())
 
     async def _keep_offering(self) -> None:
@@ -188,7 +199,7 @@ class RosterFollower:
                 endpoint, OfferRosterRequest(offered), timeout_s=OFFER_TIMEOUT_S
             )
             if theirs.cluster_id != offered.cluster_id:
-                return "it knows the datastore from before a reset or a restore"
+                return "it knows the datastore from before a restore"
             known = self._nodes.config.nodes.get(node)
             if known is not None and rules.is_master(known):  # a worker could otherwise make itself a master
                 await self._adopt(theirs)
@@ -199,8 +210,14 @@ class RosterFollower:
 
     async def _handle_offer(self, request: OfferRosterRequest, context: Context) -> StoredRoster:
         """A copy of the cluster that was restored elsewhere has the shared key too, and must not take its workers."""
-        if self._stored.cluster_id in ("", request.roster.cluster_id):
+        try:
+            offered = rules.decode_roster(request.roster.data)
+        except ValueError as error:
+            raise RemoteError(str(error), kind=FAILED) from error
+        if self._stored.cluster_id in ("", request.roster.cluster_id, *offered.replaced_ids):
             await self._adopt_for_caller(request.roster)
+        elif not self._own_masters() and self._stored.revision < request.roster.revision:
+            self._refused = offered
         return self._stored
 
     async def _handle_announce(self, request: AnnounceRosterRequest, context: Context) -> Missed:
@@ -279,7 +296,21 @@ class RosterFollower:
         for name, node in self._own_masters(roster).items():
             roster = rules.with_master(roster, name, node, roster_store.public_keys(self._data_dir, name))
         shared_key = roster.shared_key or roster_store.SharedKeyring(self._data_dir).public_key
-        return msgspec.structs.replace(roster, shared_key=shared_key)
+        groups = (founders.read_raft_group(self._data_dir, f"state@{name}") for name in self._own_masters(roster))
+        replaced = [*roster.replaced_ids, *(each for group in groups if group for each in group.replaced_ids)]
+        return msgspec.structs.replace(roster, shared_key=shared_key, replaced_ids=list(dict.fromkeys(replaced)))
+
+    def _describe_refusal(self) -> str:
+        """Return how this worker can join a restored cluster whose offer it has refused, or ""."""
+        if self._refused is None:
+            return ""
+        name = self._here[0]
+        masters = ", ".join(each for each, master in self._refused.masters.items() if not master.is_removed)
+        return (
+            f"{masters} offered a restored datastore, which may be a copy. To join it, run `kubus node remove {name} "
+            f"--force` and `kubus node add {name} --address {self._nodes.config.nodes[name].address} -o {name}.bundle` "
+            f"there, then `kubus down` and `kubus up --bundle {name}.bundle` here"
+        )
 
     def _describe_conflicts(self) -> list[str]:
         return [

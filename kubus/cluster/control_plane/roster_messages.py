@@ -8,7 +8,7 @@ from kubus.runtime.supervisor.messages import MASTERS_ROLE
 
 
 class OfferRosterRequest(Request, frozen=True, array_like=True, gc=False):
-    """A request to apply a roster of the same datastore if it is newer. The reply has the machine's roster."""
+    """A request to apply a newer roster of the same datastore, also after a reset. The reply has its roster."""
 
     method: ClassVar[str] = "supervisor.offer_roster"
     roles: ClassVar[frozenset[str]] = frozenset({MASTERS_ROLE})

@@ -296,7 +296,8 @@ def _create_roster_follower(
         _enable_lease_release(config, client, supervisor, observer, report)
         _write_kubeconfig(supervisor.cluster.data_dir, nodes)
 
-    return RosterFollower(supervisor, nodes, on_change, partial(_stop_excluded_machine, supervisor, observer, report))
+    on_excluded = partial(_stop_excluded_machine, supervisor, observer, report)
+    return RosterFollower(supervisor, nodes, on_change, on_excluded, report.note)
 
 
 def _stop_if_member_excluded(
@@ -390,7 +391,7 @@ async def _run_readiness_checks(
             reporter.cancel()
         await other_machines.wait_until_voting_members(client, directory, deadline)
         if roster is not None and up_options.join:
-            await roster.introduce(report.progress, report.note)
+            await roster.introduce(report.progress)
         api_after_s = time.monotonic() - up_options.begun
         await _wait_until_serving(
             observer, deadline, [name for name in observer.waiting if name.startswith("balancer@")]

@@ -10,12 +10,15 @@ import msgspec
 import pytest
 
 from kubus.actors.state import messages as m
+from kubus.actors.state.group.roster import PREFIX
 from kubus.actors.state.snapshots.offline import read_stopped_member
 from kubus.actors.state.snapshots.revisions import REVISIONS_PER_SECOND
+from kubus.actors.state.state_machine.commands import TxnCommand
 from kubus.api.config import ClusterConfig, NodeConfig
 from kubus.bus import RemoteError, keys
 from kubus.cluster.control_plane import reset, reset_record
 from kubus.cluster.control_plane.reset import ResetError, ResetPlan
+from kubus.cluster.control_plane.roster import Roster
 from kubus.cluster.keys import bus_keys
 from kubus.cluster.up import after_reset
 from kubus.cluster.up.changes import ConfigChangeError
@@ -165,3 +168,16 @@ def test_a_repaired_log_that_predates_the_other_members_can_be_reset(tmp_path):
     (directory / "births").write_text('{"state@m2": "a", "state@m3": "b"}')
     (directory / "damaged").touch()
     assert reset.plan_reset(tmp_path, CONFIG, ()).lost == ["state@m2", "state@m3"]
+
+
+def test_a_member_that_joined_after_a_reset_passes_that_reset_on(data_dir, monkeypatch):
+    def read_with_roster(directory):
+        member = read_stopped_member(directory)
+        roster = m.Put(PREFIX + member.group.cluster_id.encode(), msgspec.json.encode(Roster(replaced_ids=["first"])))
+        member.machine.apply(member.machine.applied + 1, TxnCommand(m.Txn([], [roster])))
+        return member
+
+    second = read_stopped_member(data_dir / "actors" / "state@m2").group.cluster_id
+    monkeypatch.setattr(reset, "read_stopped_member", read_with_roster)
+    reset.finish_reset(data_dir, reset.begin_reset(data_dir, PLAN))
+    assert read_stopped_member(data_dir / "actors" / "state@m2").group.replaced_ids == ["first", second]
