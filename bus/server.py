@@ -334,8 +334,10 @@ class Server:
         is_forged = name == UNTRUSTED_SENDER or (name and sender != name)
         if is_forged or (self._only_roles and role_of(sender) not in self._only_roles):
             self.violations += 1
-            refusal = Refused(f"{name or self._only_roles[0]} may not send requests as {sender}", {"known_as": name})
-            self._send_error(peer, message_id, refusal)
+            reason = f"{name or self._only_roles[0]} may not send requests as {sender}"
+            if name == UNTRUSTED_SENDER:
+                reason = f"the key of {sender} was revoked, as when its node is removed or replaced"
+            self._send_error(peer, message_id, Refused(reason, {"known_as": name}))
             return
         time_left_s = min(frames.parse_non_negative_int((time_left_ms,)), MAX_TIME_LEFT_MS) / 1000
         context = Context(sender, message_id, cause, self._loop.time() + time_left_s, self._loop.time)

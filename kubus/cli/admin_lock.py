@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, NoReturn
 
 import click
 
-from kubus.cli.shared_options import echo, exit_on_error
+from kubus.cli.shared_options import echo, exit_if_excluded, exit_on_error
 from kubus.cluster import exits
 from kubus.cluster.locking.machine_lock import LockError, machine_lock
 from kubus.runtime.supervisor.datadir import lock_holder_pid
@@ -83,6 +83,7 @@ def _acquire_lease(stack: ExitStack, data_dir: Path, scope: Scope) -> None:
     try:
         _lease_identities[data_dir] = stack.enter_context(lock)
     except LockUnavailableError as error:
+        exit_if_excluded(data_dir)  # by the command for which this one has waited
         if scope is Scope.CLUSTER:
             raise LockError(
                 f"cannot take the administrative lock: {error}. This command needs quorum and an API server; "

@@ -271,8 +271,28 @@ def require_running_cluster(data_dir: Path) -> tuple[Path, int]:
     data_dir = Path(os.path.abspath(data_dir))
     pid = lock_holder_pid(data_dir)
     if not pid:
+        exit_if_excluded(data_dir)
         fail(named_clusters.describe_not_running(data_dir), exits.NOT_RUNNING)
     return find_run_dir(data_dir), pid
+
+
+def exit_if_excluded(data_dir: Path) -> None:
+    """Exit with the cause if a removal or a reset has excluded this machine, which no start can undo."""
+    from kubus.cluster.placement import has_roster, local_nodes
+    from kubus.cluster.up.records import recorded_config_if_readable, recorded_local_nodes
+
+    if (config := recorded_config_if_readable(data_dir)) is None:
+        return
+    from kubus.cluster.control_plane.founders import members_with_data
+    from kubus.cluster.up.after_reset import excluded_member_message
+
+    message = excluded_member_message(data_dir, members_with_data(data_dir))
+    if not message and has_roster(config):
+        from kubus.cluster.control_plane.roster_store import exclusion_message
+
+        message = exclusion_message(data_dir, local_nodes(config, recorded_local_nodes(data_dir)))
+    if message:
+        fail(message, exits.NOT_RUNNING)
 
 
 def require_recorded_config(data_dir: Path) -> ClusterConfig:

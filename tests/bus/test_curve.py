@@ -221,10 +221,10 @@ def test_added_or_revoked_key_takes_effect_immediately(directory):
                 public = keys.trusted_keys(directory)["adder@new"]
                 keys.revoke_keys(directory, "adder@new")
                 for client.sender in ("nobody", "adder@new"):
-                    with pytest.raises(Refused, match="nobody may not send"):
+                    with pytest.raises(Refused, match=f"the key of {client.sender} was revoked"):
                         await client.request(server.endpoint, Echo("hi"))
                 keys.trust_key(directory, "adder@new", keys.generate_key_pair()[0])
-                with pytest.raises(Refused, match="nobody may not send"):
+                with pytest.raises(Refused, match=f"the key of {client.sender} was revoked"):
                     await client.request(server.endpoint, Echo("hi"))
                 keys.trust_key(directory, "adder@new", public)
                 assert await client.request(server.endpoint, Echo("hi")) == Text("adder@new:hi")

@@ -211,6 +211,12 @@ FOLLOWED = {
     "test_the_guide_grows_and_replaces_the_control_plane_under_a_running_worker": [
         "cluster/control_plane/growth.py:check_removal"
     ],
+    "containers/faults/long_absent_workers.py::test_the_address_of_a_later_worker_is_taken_until_it_is_removed": [
+        "cluster/nodes/machines.py:check_address_is_free"
+    ],
+    "containers/faults/long_absent_workers.py::test_a_restored_copy_gets_a_worker_only_by_the_advised_commands": [
+        "cluster/control_plane/roster_follower.py:_describe_refusal"
+    ],
     f"{MACHINES}::test_a_late_initial_member_joins_instead": ["state/group/bootstrap.py:_cluster_id_mismatch_message"],
     "containers/e2e/test_disaster_recovery.py::test_the_cluster_is_reset_to_the_survivor_and_grows_again": [
         "state/group/group.py:cluster_reset_message"

@@ -5,12 +5,12 @@ the cluster ID. After a reset or a restore, the addresses and keys of the former
 """
 
 from kubus.actors.state import messages as m
-from kubus.actors.state.messages.roster import RosterRequest, SetRosterRequest, StoredRoster
+from kubus.actors.state.messages.roster import ROSTER_PREFIX, RosterRequest, SetRosterRequest, StoredRoster
 from kubus.actors.state.service import DatastoreService
 from kubus.bus.record import Record
 from kubus.bus.server import Context, Server
 
-PREFIX, PREFIX_END = b"/kubus/roster/", b"/kubus/roster0"
+PREFIX, PREFIX_END = ROSTER_PREFIX, b"/kubus/roster0"
 
 
 class RosterService:

@@ -62,7 +62,7 @@ from kubus.actors.state.messages.leases import (
     LeaseRevokeRequest,
     LeaseTimeToLiveRequest,
 )
-from kubus.actors.state.messages.roster import RosterRequest, SetRosterRequest, StoredRoster
+from kubus.actors.state.messages.roster import ROSTER_PREFIX, RosterRequest, SetRosterRequest, StoredRoster
 from kubus.actors.state.messages.watches import Event, WatchBatch, WatchRequest
 from kubus.api.state_messages import (
     COMPACTED,

@@ -4,6 +4,8 @@ from typing import ClassVar
 
 from kubus.bus.record import ANYONE, Record, Request
 
+ROSTER_PREFIX = b"/kubus/roster/"  # the cluster ID completes the key
+
 
 class StoredRoster(Record, frozen=True, array_like=True, gc=False):
     cluster_id: str = ""

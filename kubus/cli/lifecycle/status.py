@@ -82,6 +82,7 @@ def command(data_dir: Path, output: str, is_local: bool, watch: bool, interval: 
     - An actor is not serving.
     - The supervisor is paused, or cannot repair something.
     - The datastore has no quorum, or one of its members is unhealthy.
+    - On a worker machine, no API server is ready and accepts its keys.
     - A Pod's containerd shim, a node's Docker daemon or a Node's machine
       does not respond.
 
@@ -179,34 +180,12 @@ def _clip(line: str, width: int) -> str:
 
 def _require_responsive_supervisor(data_dir: Path) -> None:
     if not lock_holder_pid(data_dir):
-        _exit_if_superseded_by_reset(data_dir)
-        _exit_if_removed(data_dir)
         _exit_if_rootlesskit_has_exited(data_dir)
     _, pid = require_running_cluster(data_dir)
     from kubus.runtime.supervisor.process import is_stopped
 
     if is_stopped(pid):
         fail(f"the supervisor is paused by a signal, so it restarts no actor; resume it with `kill -CONT {pid}`")
-
-
-def _exit_if_superseded_by_reset(data_dir: Path) -> None:
-    """Exit with an explanation if the cluster has stopped because `kubus member reset` ran on another machine."""
-    from kubus.cluster.control_plane.founders import members_with_data
-    from kubus.cluster.up.after_reset import excluded_member_message
-
-    if message := excluded_member_message(data_dir, members_with_data(data_dir)):
-        fail(message, exits.NOT_RUNNING)
-
-
-def _exit_if_removed(data_dir: Path) -> None:
-    from kubus.cluster.placement import has_roster, local_nodes
-    from kubus.cluster.up.records import recorded_config_if_readable, recorded_local_nodes
-
-    if (config := recorded_config_if_readable(data_dir)) is not None and has_roster(config):
-        from kubus.cluster.control_plane.roster_store import exclusion_message
-
-        if message := exclusion_message(data_dir, local_nodes(config, recorded_local_nodes(data_dir))):
-            fail(message, exits.NOT_RUNNING)
 
 
 def _exit_if_rootlesskit_has_exited(data_dir: Path) -> None:
@@ -275,7 +254,7 @@ def _format_notes(document: dict[str, Any], actors: list[dict[str, Any]]) -> lis
     ports = map(_format_localhost_port, document.get("localhost_ports", ()))
     problems = [f"{actor['name']}: {problem}" for actor in actors for problem in actor.get("problems", ())]
     problems += [f"{each['name']}: {text}" for each in document["supervisors"] for text in each.get("problems", ())]
-    problems += document.get("runtime_problems", ())
+    problems += filter(None, [*document.get("runtime_problems", ()), document.get("api_problem")])
     problems += [
         f"last failure of {actor['name']}: {actor['last_failure']}"
         for actor in actors

@@ -8,11 +8,12 @@ from collections.abc import Awaitable, Callable, Collection, Mapping
 from pathlib import Path
 
 from kubus.actors.state.messages import MemberListRequest
+from kubus.api.addresses import supervisor_address
 from kubus.api.client import ApiClient
-from kubus.api.config import ClusterConfig
+from kubus.api.config import ClusterConfig, NodeConfig
 from kubus.api.errors import ApiError
 from kubus.bus import BadKeys, BusError, Client, Directory
-from kubus.bus.address import node_of, role_of
+from kubus.bus.address import node_of, role_of, with_server_name
 from kubus.cli.admin_lock import admin_lock
 from kubus.cli.running_cluster import connect_to_machines, run_with_api_client, with_machines
 from kubus.cli.shared_options import echo, exit_on_error, fail
@@ -34,6 +35,7 @@ from kubus.runtime.system.full_disk import explain_full_disk
 LEADER_TIMEOUT_S = 10.0  # to find the datastore's leader and commit a change
 ANNOUNCE_TIMEOUT_S = 60.0  # each machine has its own, shorter limit
 CONNECT_TIMEOUT_S = 1.5
+FAREWELL_TIMEOUT_S = 3.0  # short, because the revocation of the machine's keys waits for it
 STOP_TIMEOUT_S = 15.0  # longer than a supervisor waits before it kills an actor
 POLL_INTERVAL_S = 0.1
 LEASE_HOLDERS = ("scheduler", "controller-manager")  # they need an API server to release their Leases
@@ -44,6 +46,7 @@ def add(data_dir: Path, name: str, address: str, like: str | None) -> bytes:
     with exit_on_error(machines.JoinError, machine_bundle.BundleError, BadKeys, OSError):
         config = growth.with_new_master(running_config(data_dir), recorded_local_nodes(data_dir), name, address, like)
         _check_name_is_free(data_dir, name)
+        run_with_api_client(data_dir, lambda api: machines.check_address_is_free(api, name, config.nodes[name]))
         former = roster_store.public_keys(data_dir, name).values()
         with explain_full_disk(data_dir):
             bundle = machine_bundle.create_bundle(data_dir, config, [name], replace=True, join=True)
@@ -108,7 +111,7 @@ def remove(data_dir: Path, name: str, *, force: bool, timeout_s: float) -> None:
             with_machines(cluster, lambda found: _stop_actors(found, name))
         if "kubelet" in config.nodes[name].roles:
             run_with_api_client(data_dir, lambda api: machines.unregister_worker(api, name, (), time.time()))
-        print_missed(strike(data_dir, config, [name]))  # last, because the config then lacks the node
+        print_missed(strike(data_dir, config, [name], tells_them=True))  # last, because the config then lacks the node
     if config.manifests and not running_config(data_dir).manifests:
         echo(f"The config's manifests were applied by {name}. No machine applies them at its start any more.", err=True)
 
@@ -153,7 +156,9 @@ def enter(data_dir: Path, config: ClusterConfig, former_keys: Mapping[str, Colle
     return _publish(data_dir, change)
 
 
-def strike(data_dir: Path, config: ClusterConfig, names: Collection[str]) -> dict[str, str]:
+def strike(
+    data_dir: Path, config: ClusterConfig, names: Collection[str], *, tells_them: bool = False
+) -> dict[str, str]:
     """Mark nodes as removed. Return as `_publish`. Raises NoLeaderError, BusError or ValueError."""
     keys = {name: roster_store.public_keys(data_dir, name).values() for name in names}
 
@@ -163,16 +168,27 @@ def strike(data_dir: Path, config: ClusterConfig, names: Collection[str]) -> dic
             current = roster.without_master(current, name, node, keys[name])
         return current
 
-    return _publish(data_dir, change)
+    return _publish(data_dir, change, {name: config.nodes[name] for name in names if tells_them})
 
 
-def _publish(data_dir: Path, change: Callable[[Roster], Roster]) -> dict[str, str]:
-    """Change the roster and tell all machines. Return why each of those that have not confirmed it has not."""
+def _publish(
+    data_dir: Path, change: Callable[[Roster], Roster], leaving: Mapping[str, NodeConfig] | None = None
+) -> dict[str, str]:
+    """Change the roster and tell all machines. Return why each of those that have not confirmed it has not.
+
+    The machines of the `leaving` nodes are told first, because they are out of reach once their keys are revoked.
+    """
 
     async def publish(client: Client, directory: Directory) -> dict[str, str]:
         endpoints = roster_store.member_endpoints(directory)
+        addresses = filter(None, (supervisor_address(name, node) for name, node in (leaving or {}).items()))
+        supervisors = [with_server_name(f"tcp://{address}", actor) for address, actor in addresses]
+        reached = [each for each in supervisors if await client.reaches(each, CONNECT_TIMEOUT_S)]
         stored = await roster_store.change_roster(client, endpoints, change, within_s=LEADER_TIMEOUT_S)
         echo("Waiting for all machines to learn of the change.", err=True)
+        for endpoint in reached:
+            with contextlib.suppress(BusError):  # it may stop before it replies; otherwise, its next offer tells it
+                await client.request(endpoint, AnnounceRosterRequest(stored), timeout_s=FAREWELL_TIMEOUT_S)
         supervisor = Machine.local(client, directory.run_dir)
         return dict((await supervisor.request(AnnounceRosterRequest(stored), ANNOUNCE_TIMEOUT_S)).reasons)
 

@@ -1,6 +1,7 @@
 """Collects the document that `kubus status` prints from all machines and from the datastore."""
 
 import asyncio
+from http import HTTPStatus
 from pathlib import Path
 from typing import Any
 
@@ -27,6 +28,7 @@ from kubus.cluster.up.records import recorded_config_if_readable
 from kubus.runtime.supervisor.messages import StatusRequest
 
 CHECK_TIMEOUT_S = 30.0  # the checks of a machine wait a few seconds for each process that hangs
+API_TIMEOUT_S = 3.0  # to connect to an API server, and again for its reply
 PROBLEM_LISTS = ("firewall_problems", "access_problems", "runtime_problems")
 
 StatusDocument = dict[str, Any]
@@ -36,13 +38,14 @@ async def fetch_cluster_status(connection: AsyncConnection) -> StatusDocument:
     """Raises BusError if the supervisor of this machine does not respond."""
     survey = await connection._machines.survey()
     # A supervisor takes as long to measure memory and to find the leaders as the checks take, and they need neither.
-    detailed, findings, (datastore, tolerance) = await asyncio.gather(
+    detailed, findings, (datastore, tolerance), api_problem = await asyncio.gather(
         connection._machines.ask_again(survey, StatusRequest()),
         asyncio.gather(*(_fetch_findings(connection.data_dir, each) for each in survey)),
         fetch_control_plane_health(connection, survey),
+        _find_api_problem(connection, survey),
     )
     document = merge_statuses(detailed, findings)
-    document |= msgspec.to_builtins({"datastore": datastore, "control_plane": tolerance})
+    document |= msgspec.to_builtins({"datastore": datastore, "control_plane": tolerance, "api_problem": api_problem})
     config = recorded_config_if_readable(connection.data_dir)
     document["simulation"] = describe_simulation(config) if config else ""
     document["exposure"] = describe_exposure(config, connection.data_dir) if config else ""
@@ -83,7 +86,7 @@ def is_healthy(document: StatusDocument) -> bool:
     return (
         not any(each["health"] == UNREACHABLE or each.get("problems") for each in document["supervisors"])
         and all(actor["health"] == SERVING for actor in document["actors"])
-        and not document["runtime_problems"]
+        and not (document["runtime_problems"] or document["api_problem"])
         and (document["datastore"] is None or document["datastore"]["health"] == datastore_health.OK)
     )
 
@@ -147,4 +150,29 @@ async def _fetch_datastore_health(
     if not nearby and not asks_others:
         return None
     endpoints = {name: connection._names.work(name) for name in connection._names.of_role("state")} | nearby
-    return await datastore_health.poll_datastore_health(connection._actor_client, endpoints, list(nearby))
+    running = [child.name for each in survey if each.status for child in each.status.actors if child.pid]
+    running += [name for each in survey if each.health == UNSUPPORTED for name in each.machine.actors]
+    running = [name for name in endpoints if name in running or name in nearby]
+    return await datastore_health.poll_datastore_health(connection._actor_client, endpoints, running)
+
+
+async def _find_api_problem(connection: AsyncConnection, survey: list[MachineStatus]) -> str:
+    """Return why a worker machine has no ready API server, or "". Its key permits no closer look at the others."""
+    roles = {child.role for each in survey if each.status for child in each.status.actors}
+    servers = connection._names.of_role("apiserver")
+    if connection._machines.selected or len(survey) > 1 or not MASTER_ROLES.isdisjoint(roles) or not servers:
+        return ""
+    from kubus.api.messages import ApiRequest
+
+    async def ask(name: str) -> str:
+        client, endpoint = connection._actor_client, connection._names.work(name)
+        if trouble := await client.trouble_with(endpoint, API_TIMEOUT_S):
+            return trouble.replace(endpoint, name)
+        try:
+            reply = await client.request(endpoint, ApiRequest("GET", "/readyz"), timeout_s=API_TIMEOUT_S)
+        except BusError as error:
+            return f"{name}: {error.message}"
+        return "" if reply.status == HTTPStatus.OK else f"{name} is not ready"
+
+    causes = await asyncio.gather(*map(ask, servers))
+    return f"no API server can serve this machine: {'; '.join(causes)}" if all(causes) else ""

@@ -35,20 +35,22 @@ class DatastoreHealth(msgspec.Struct, frozen=True):
     reason: str = ""  # names the members that are missing for a quorum
 
 
-async def poll_datastore_health(client: Client, endpoints: Mapping[str, str], local: Sequence[str]) -> DatastoreHealth:
-    """Poll the datastore members until they are healthy or a timeout expires. `local` names this machine's members."""
+async def poll_datastore_health(
+    client: Client, endpoints: Mapping[str, str], running: Sequence[str]
+) -> DatastoreHealth:
+    """Poll the members until they are healthy or a timeout expires. The `running` state actors must be members."""
     deadline = time.monotonic() + RECOVERY_WAIT_S
     target_index = 0
-    own = await fetch_member_statuses(client, {name: endpoints[name] for name in local}, RESPONSE_TIMEOUT_S)
+    own = await fetch_member_statuses(client, {name: endpoints[name] for name in running}, RESPONSE_TIMEOUT_S)
     # The config may name machines that are not members. The first round does not wait for them.
-    members = {*local, *(name for status in own.values() for name in status.members)}
+    members = {*running, *(name for status in own.values() for name in status.members)}
     polled = {name: endpoint for name, endpoint in endpoints.items() if name in members}
     while True:
         statuses = await fetch_member_statuses(client, polled, RESPONSE_TIMEOUT_S)
         group = await _fetch_member_list(client, endpoints, statuses)
         if group is not None and not target_index:
             target_index = max(status.commit_index for status in statuses.values() if status.leader)
-        found = evaluate_health(list(endpoints), statuses, group, target_index, local)
+        found = evaluate_health(list(endpoints), statuses, group, target_index, running)
         if found.health == OK or (time.monotonic() > deadline and polled == endpoints):
             return found
         polled = dict(endpoints)
@@ -60,7 +62,7 @@ def evaluate_health(
     statuses: Mapping[str, StatusReply],
     group: MembersReply | None,
     target_index: int,
-    local: Sequence[str] = (),
+    running: Sequence[str] = (),
 ) -> DatastoreHealth:
     """Return the health of the datastore and of each member.
 
@@ -78,7 +80,7 @@ def evaluate_health(
         for each in group.members
     ]
     listed = {each.name for each in group.members}
-    for name in sorted((statuses.keys() & set(local)) - listed):
+    for name in sorted((statuses.keys() & set(running)) - listed):
         reason = f"it is running but is not a member; add it with `kubus member add {name}`"
         members.append(MemberHealth(name, "no-leader", reason, votes=False))
     return DatastoreHealth(OK if all(each.health == OK for each in members) else DEGRADED, group.leader, members)

@@ -5,17 +5,10 @@ from collections.abc import Collection
 import msgspec
 from msgspec.structs import replace
 
-from kubus.api.addresses import (
-    BALANCER,
-    MASTER_ROLES,
-    is_loopback,
-    is_unspecified,
-    nodes_of_role,
-    nodes_on_same_machine,
-)
+from kubus.api.addresses import BALANCER, MASTER_ROLES, nodes_of_role, nodes_on_same_machine
 from kubus.api.config import ClusterConfig, NodeConfig
 from kubus.cluster.control_plane.roster import is_master, with_nodes
-from kubus.cluster.nodes.machines import JoinError, check_all_have_addresses
+from kubus.cluster.nodes.machines import JoinError, check_all_have_addresses, check_is_reachable
 from kubus.cluster.placement import local_nodes
 from kubus.cluster.up.checks import MAX_STATE_MEMBERS, check
 from kubus.runtime.config import ConfigError, LoadedConfig
@@ -38,9 +31,7 @@ def with_new_master(
         raise JoinError(f"{name} is a worker in the cluster's config; choose another name")
     if known is None and not address:
         raise JoinError(f"the config has no node {name}, so give the address of its machine with --address")
-    has_network = not all(is_loopback(node.address) for node in config.nodes.values())
-    if address and (is_unspecified(address) or (has_network and is_loopback(address))):
-        raise JoinError(f"the other machines cannot reach a node at {address}; give the address of its machine")
+    check_is_reachable(config, address)
     node = known if known is not None and like is None else _copy_of_master(config, here, like)
     wanted = with_nodes(config, config.nodes | {name: replace(node, address=address or config.nodes[name].address)})
     if len(members := nodes_of_role(wanted, "state")) > MAX_STATE_MEMBERS:

@@ -20,8 +20,7 @@ from pathlib import Path
 import msgspec
 
 from kubus.actors.state.group.group import RETIRED_ROLE, cluster_reset_message
-from kubus.actors.state.group.roster import PREFIX as ROSTER_PREFIX
-from kubus.actors.state.messages import StatusReply
+from kubus.actors.state.messages import ROSTER_PREFIX, StatusReply
 from kubus.actors.state.snapshots.offline import StoppedMemberState, UnreadableStateError, read_stopped_member
 from kubus.actors.state.snapshots.restoration import write_single_member_group
 from kubus.api.addresses import bus_endpoints, nodes_of_role

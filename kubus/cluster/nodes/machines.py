@@ -11,7 +11,7 @@ from typing import Any
 
 import msgspec
 
-from kubus.api.addresses import DNS, MASTER_ROLES
+from kubus.api.addresses import DNS, MASTER_ROLES, PORTS_PER_NODE, is_loopback, is_unspecified
 from kubus.api.client import ApiClient
 from kubus.api.config import ClusterConfig, NodeConfig
 from kubus.api.errors import ApiError
@@ -42,12 +42,21 @@ def check_all_have_addresses(config: ClusterConfig) -> None:
         )
 
 
+def check_is_reachable(config: ClusterConfig, address: str) -> None:
+    """Raise JoinError if the other machines could not connect to a new node at this address."""
+    has_network = not all(is_loopback(node.address) for node in config.nodes.values())
+    if address and (is_unspecified(address) or (has_network and is_loopback(address))):
+        raise JoinError(f"the other machines cannot reach a node at {address}; give the address of its machine")
+
+
 def with_remote_worker(config: ClusterConfig, name: str, address: str, model: NodeConfig | None) -> ClusterConfig:
     """Return the config with a worker on another machine added. `model` is its template. Raises JoinError."""
     check_all_have_addresses(config)
     known = config.nodes.get(name)
     if known is not None and address not in ("", known.address):
         raise JoinError(f"{name} already has the address {known.address} in the cluster's config")
+    if known is None:
+        check_is_reachable(config, address)
     node = known or _worker_config(config, address, model)
     if not MASTER_ROLES.isdisjoint(node.roles):
         raise JoinError(f"{name} is a control-plane node; create its bundle with `kubus bundle create {name}`")
@@ -70,9 +79,25 @@ async def register_worker(api: ApiClient, name: str, node: NodeConfig, keys: Map
     there = await find_node(api, name)
     if there is not None and not is_unprovisioned_pool_node(there):
         raise JoinError(f"node {name} already exists; remove it first with `kubus node remove {name}`")
+    await check_address_is_free(api, name, node)
     await _update_join_record(
         api, name, lambda known: msgspec.structs.replace(_with_keys_revoked(known), config=node, keys=dict(keys))
     )
+
+
+async def check_address_is_free(api: ApiClient, name: str, node: NodeConfig) -> None:
+    """Raise JoinError if a worker that the config lacks, because it was added later, is at a new node's address."""
+    listed = await api.list("secrets", joined_nodes.NAMESPACE, field_selector=f"type={joined_nodes.TYPE}")
+    for secret in listed["items"]:
+        other, known = (
+            secret["metadata"]["name"].removeprefix(joined_nodes.PREFIX),
+            joined_nodes.node_from_secret(secret),
+        )
+        if other == name or known is None or known.config is None or known.config.address != node.address:
+            continue
+        if abs(known.config.bus_port - node.bus_port) < PORTS_PER_NODE:
+            advice = f"choose another one, or first run `kubus node remove {other}`"
+            raise JoinError(f"{node.address} is the address of {other}; {advice}")
 
 
 async def update_worker_keys(api: ApiClient, name: str, keys: Mapping[str, str]) -> None:

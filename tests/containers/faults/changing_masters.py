@@ -95,7 +95,8 @@ class ChangingCluster:
         self.wait_until_whole()
 
     def _worker_processes(self) -> dict[str, int]:
-        return {each["name"]: each["pid"] for each in json.loads(self.worker.run("kubus status -o json"))["actors"]}
+        status = json.loads(self.worker.run("kubus status --local -o json"))
+        return {each["name"]: each["pid"] for each in status["actors"]}
 
     @contextmanager
     def undisturbed(self) -> Iterator[None]:

@@ -48,10 +48,10 @@ def test_without_a_leader_the_members_of_the_log_are_listed():
     assert [each.health for each in found.members] == ["unreachable", "no-leader", "unreachable"]
 
 
-def test_a_local_state_actor_that_is_not_a_member_is_reported():
+def test_a_running_state_actor_that_is_not_a_member_is_reported():
     statuses = {"state@m1": status("state@m1"), "state@m2": status("state@m2", leader="")}
     group = MembersReply("state@m1", [Member("state@m1", True)])
     assert evaluate_health(NAMES, statuses, group, COMMITTED).health == "ok"
-    found = evaluate_health(NAMES, statuses, group, COMMITTED, local=["state@m2"])
+    found = evaluate_health(NAMES, statuses, group, COMMITTED, running=["state@m2"])
     assert found.health == "degraded"
     assert "`kubus member add state@m2`" in found.members[1].reason

@@ -79,6 +79,8 @@ def test_new_worker_bundle_has_the_config_and_the_only_copy_of_its_keys(founder,
     [
         ("w2", "", "key address is missing"),
         ("w2", "nowhere", "expected an IP address"),
+        ("w2", "127.0.0.1", "the other machines cannot reach a node at 127.0.0.1"),
+        ("w2", "0.0.0.0", "the other machines cannot reach a node at 0.0.0.0"),
         ("w2", "10.0.0.3", "w1 uses overlapping ports at 10.0.0.3"),
         ("w1", "10.0.0.9", "w1 already has the address 10.0.0.3 in the cluster's config"),
         ("m2", "", "`kubus bundle create m2`"),

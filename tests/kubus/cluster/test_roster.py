@@ -1,9 +1,13 @@
 """The record of the control-plane nodes, and what it does to a machine's config and keys."""
 
+import asyncio
+from unittest.mock import AsyncMock, Mock
+
 import msgspec
 import pytest
 from msgspec.structs import replace
 
+from kubus.actors.state.group.group import FILE_NAME, Group
 from kubus.actors.state.messages import StoredRoster
 from kubus.api.config import ApiServerConfig, ClusterConfig, NodeConfig, StateConfig
 from kubus.bus import keys
@@ -18,6 +22,8 @@ from kubus.cluster.control_plane.roster import (
     with_roster,
     without_master,
 )
+from kubus.cluster.control_plane.roster_follower import RosterFollower
+from kubus.cluster.control_plane.roster_messages import OfferRosterRequest
 from kubus.cluster.keys.bus_keys import key_directory
 from kubus.cluster.nodes.machines import JoinError
 from kubus.cluster.up.checks import check
@@ -213,3 +219,26 @@ def test_a_removal_needs_another_machine_and_a_successor_for_each_role():
     config.nodes["m1"] = replace(master(1), roles=["state", "apiserver", "scheduler"])
     with pytest.raises(JoinError, match="m2 is the only control-plane node with the role controller-manager"):
         growth.check_removal(config, ["m1"], "m2")
+
+
+def follower_on(data_dir, node):
+    supervisor, nodes = Mock(), Mock(config=config_of(1, 2), here=(node,))
+    supervisor.cluster.data_dir = data_dir
+    roster_store.write_copy(data_dir, StoredRoster("first", 7, msgspec.json.encode(roster_of(1))))
+    return RosterFollower(supervisor, nodes, Mock(), Mock(), Mock())
+
+
+@pytest.mark.parametrize(("replaced_ids", "is_accepted"), [(["first"], True), (["other"], False), ([], False)])
+def test_a_worker_follows_a_reset_of_its_datastore_but_not_a_restored_copy(tmp_path, replaced_ids, is_accepted):
+    group = Group("second", {"state@m2": True}, replaced_ids=replaced_ids)
+    for path, content in (("pki/ca.key", b"key"), (f"actors/state@m2/{FILE_NAME}", msgspec.json.encode(group))):
+        (tmp_path / "m2" / path).parent.mkdir(parents=True)
+        (tmp_path / "m2" / path).write_bytes(content)
+    entered = follower_on(tmp_path / "m2", "m2")._with_own_nodes(roster_of())
+    worker = follower_on(tmp_path / "w1", "w1")
+    worker._adopt = AsyncMock()
+    asyncio.run(
+        worker._handle_offer(OfferRosterRequest(StoredRoster("second", 9, msgspec.json.encode(entered))), Mock())
+    )
+    assert worker._adopt.called == is_accepted
+    assert ("`kubus node remove w1 --force`" in worker._describe_refusal()) != is_accepted
