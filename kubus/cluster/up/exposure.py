@@ -37,6 +37,8 @@ def kept_closed(saved: ClusterConfig, set_keys: Collection[KeyPath], present: Cl
     if present is None:
         return saved
     saved = without_closed_ports(saved, present, set_keys)
+    if has_public_pool(saved) and not has_public_pool(present) and ("load_balancer", "addresses") not in set_keys:
+        saved = replace(saved, load_balancer=present.load_balancer)
     if serves_all_hosts(present) or ("network", "serve_other_hosts") in set_keys:
         return saved
     return replace(saved, network=replace(saved.network, serve_other_hosts=False))

@@ -61,6 +61,13 @@ def test_a_restore_reopens_a_mapped_port_only_on_request():
     assert kept_closed(saved, [("nodes", "w1", "port_mappings")], mapping("")) == saved
 
 
+def test_a_restore_brings_back_a_removed_address_pool_only_on_request():
+    saved = config(f"{CLOSED}\n{POOL}")
+    assert not has_public_pool(kept_closed(saved, (), config(CLOSED)))
+    assert kept_closed(saved, [("load_balancer", "addresses")], config(CLOSED)) == saved
+    assert kept_closed(saved, (), saved) == saved
+
+
 def test_omitting_the_key_is_reported_if_that_closes_the_cluster():
     assert dropped_keys(config(OPEN), with_exposure(config(), config(OPEN)), ()) == ["network.serve_other_hosts"]
     assert dropped_keys(config(CLOSED), with_exposure(config(), config(CLOSED)), ()) == []
