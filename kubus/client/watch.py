@@ -13,7 +13,6 @@ import orjson
 from kubus.api.client import ApiClient, path_of
 from kubus.api.client.paths import path_segment
 from kubus.api.errors import OVERLOAD_CODES, ApiError
-from kubus.api.messages import VERSION_AGE_PARAM
 from kubus.bus.errors import DeadlineExceeded, Overloaded, StreamLost, Unavailable
 from kubus.client.resource_names import names_object, request_resource
 from kubus.cluster.client.time_limits import TimeLimitError, with_deadline
@@ -117,7 +116,7 @@ async def _follow[ObjectT: ReadOnlyObject](
 ) -> AsyncGenerator[WatchEvent[ObjectT]]:
     path, listed, field_selector = await listing
     now_s = asyncio.get_running_loop().time
-    heard_s = now_s()
+    heard_s, is_resumed = now_s(), False
     head = {"apiVersion": listed["apiVersion"], "kind": listed["kind"].removesuffix("List")}
     for item in listed["items"]:
         yield WatchEvent("ADDED", head | item)
@@ -125,7 +124,11 @@ async def _follow[ObjectT: ReadOnlyObject](
     version = listed["metadata"]["resourceVersion"]
     while True:
         try:
-            chunks = api.stream(path, urlencode(query | {"watch": "true", "resourceVersion": version}))
+            chunks = api.stream(
+                path,
+                urlencode(query | {"watch": "true", "resourceVersion": version}),
+                heard_s=heard_s if is_resumed else None,
+            )
             async with aclosing(chunks):
                 async for chunk in chunks:
                     heard_s = now_s()
@@ -141,4 +144,4 @@ async def _follow[ObjectT: ReadOnlyObject](
         except StreamLost, Unavailable, DeadlineExceeded, Overloaded:
             await api.call("GET", "/version")  # waits for any API server, and raises if none comes back
         await asyncio.sleep(RESUME_DELAY_S)
-        query[VERSION_AGE_PARAM] = str(int((now_s() - heard_s) * 1000))
+        is_resumed = True

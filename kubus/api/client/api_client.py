@@ -34,6 +34,7 @@ from kubus.api.errors import ApiError, bad_request
 from kubus.api.messages import (
     STATUS,
     TERM_ENDED,
+    VERSION_AGE_PARAM,
     ApiReply,
     ApiRequest,
     ApiStreamRequest,
@@ -441,11 +442,23 @@ class ApiClient:
             await _wait_for_term(term, flow, (deadline_s - loop.time()) * MAX_QUEUE_TIME_FRACTION)
         return await self._servers.request(request, deadline_s - loop.time(), repeat=False)
 
-    async def stream(self, path: str, query: str = "", *, unhurried: bool = False) -> AsyncGenerator[bytes]:
-        """Yield the chunks of a streaming response. Raises ApiError if the server rejects or aborts the request."""
-        request = ApiStreamRequest(path, query, unhurried)
+    async def stream(
+        self, path: str, query: str = "", *, unhurried: bool = False, heard_s: float | None = None
+    ) -> AsyncGenerator[bytes]:
+        """Yield the chunks of a streaming response. Raises ApiError if the server rejects or aborts the request.
+
+        To resume a watch, set `heard_s` to the event loop's time at which its resourceVersion arrived. The watch then
+        fails with 410 if the cluster's data was replaced meanwhile.
+        """
+
+        def build_request() -> ApiStreamRequest:
+            if heard_s is None:
+                return ApiStreamRequest(path, query, unhurried)
+            age_ms = int((asyncio.get_running_loop().time() - heard_s) * 1000)
+            return ApiStreamRequest(path, f"{query}&{VERSION_AGE_PARAM}={age_ms}", unhurried)
+
         try:
-            async with self._servers.stream(request, WATCH_OPEN_TIMEOUT_S) as chunks:
+            async with self._servers.stream(build_request, WATCH_OPEN_TIMEOUT_S) as chunks:
                 unyielded_bytes = 0
                 async for chunk in chunks:
                     for piece in _split_at_lines(chunk.data, STREAM_BYTES_PER_ITERATION):

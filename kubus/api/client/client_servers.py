@@ -17,7 +17,7 @@ import enum
 import itertools
 import math
 import zlib
-from collections.abc import AsyncIterator, Awaitable, Mapping, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass
 from http import HTTPStatus
 from typing import Any
@@ -172,8 +172,8 @@ class Servers:
             await asyncio.sleep(backoff.step())
 
     @stream_scope
-    async def stream(self, request: Request, timeout_s: float) -> AsyncIterator[Records]:
-        """Open a stream to the first reachable server."""
+    async def stream(self, request: Request | Callable[[], Request], timeout_s: float) -> AsyncIterator[Records]:
+        """Open a stream to the first reachable server. A function builds its request once that server is connected."""
         loop = asyncio.get_running_loop()
         deadline = loop.time() + timeout_s
         self._refresh()
@@ -186,6 +186,7 @@ class Servers:
                 self._fail_over(endpoint)
                 if attempt >= len(self._endpoints):
                     raise
+        request = request if isinstance(request, Request) else request()
         async with self._client.stream(endpoint, request, timeout_s=max(0.001, deadline - loop.time())) as records:
             self._register_stream(records, endpoint)
             if isinstance(request, ApiStreamRequest) and request.path.endswith("/log"):

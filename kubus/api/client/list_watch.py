@@ -11,7 +11,6 @@ import orjson
 
 from kubus.api.client.shared_values import RawObject, SharingDecoder
 from kubus.api.errors import ApiError
-from kubus.api.messages import VERSION_AGE_PARAM
 from kubus.api.meta import Object, key_of
 from kubus.runtime.lister_watcher import ListedPage, ListWatchError, Lookup, VersionExpiredError
 from kubus.runtime.objects import ReadOnlyObject
@@ -167,14 +166,12 @@ class ListWatch[ObjectT: ReadOnlyObject = Object]:
     async def watch(self, version: str) -> AsyncIterator[tuple[str, ObjectT | None, str]]:
         from kubus.api.client.api_client import _encode_query, path_of  # that module imports this one
 
-        now_s, parameters = asyncio.get_running_loop().time, self._selectors
-        if self._has_watched and self._heard_s is not None:  # the cluster may have been replaced meanwhile
-            parameters = parameters | {VERSION_AGE_PARAM: str(int((now_s() - self._heard_s) * 1000))}
+        now_s, heard_s = asyncio.get_running_loop().time, self._heard_s if self._has_watched else None
         self._has_watched = True
-        query = _encode_query(watch="1", resourceVersion=version, allowWatchBookmarks="true", **parameters)
+        query = _encode_query(watch="1", resourceVersion=version, allowWatchBookmarks="true", **self._selectors)
         try:
             path = path_of(self._resource, self._namespace)
-            async for chunk in self._api.stream(path, query, unhurried=self._unhurried):
+            async for chunk in self._api.stream(path, query, unhurried=self._unhurried, heard_s=heard_s):
                 self._heard_s = now_s()
                 for line in io.BytesIO(chunk):  # several times as fast as `splitlines`, which tests each byte
                     if not line.startswith(_CHANGE_PREFIXES):

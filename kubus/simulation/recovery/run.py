@@ -28,6 +28,7 @@ PLANNED_KINDS = ("restore", "reset")  # every seed has one of these
 WRITING_S = (0.3, 0.6, 1.2)  # between a backup and the disaster, and after the disaster
 BACKUP_DELAY_S = 0.2  # after which new Pods have started, unless they are slow
 OUTAGES_S = (0.1, 0.1, 0.1, 1.0, 1.0, 7.0)  # on both sides of the leaders' renewal deadline
+MIN_RECREATION_S = 1.0  # a purge and a start take longer, and a cluster knows its age only to the second
 ABSENCES_S = (0.0, 0.5, 3.0)  # for how long after the outage a host stays cut off
 BLIND_S = 0.3  # before a disaster, in which a host that is cut off misses changes
 MAX_OVERTAKING_WRITES = 100
@@ -137,7 +138,7 @@ class RecoveryRun:
                 cluster.machines[node].power_off()
             detail, outage_s = self._replace_data(kind, lagging, random), random.choice(OUTAGES_S)
         self._record(number, lagging, f"{kind} {detail}" + (f", with {', '.join(absent)} cut off" if absent else ""))
-        await asyncio.sleep(outage_s)
+        await asyncio.sleep(max(outage_s, MIN_RECREATION_S) if kind == "new-cluster" else outage_s)
         cluster.power_on()
         await self._demand(lambda: [] if cluster.feed.revision else [(INVARIANT, "no member runs")])
         self._agreement.note_restored_pods()

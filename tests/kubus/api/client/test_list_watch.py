@@ -47,7 +47,7 @@ class Played(FakeClient):
         listed = {"kind": "PodList", "apiVersion": "v1", "metadata": {"resourceVersion": "5"}, "items": items}
         return options["decode"](orjson.dumps(listed))
 
-    async def stream(self, path: str, query: str, *, unhurried: bool) -> AsyncIterator[bytes]:
+    async def stream(self, path: str, query: str, **options: Any) -> AsyncIterator[bytes]:
         for kind, obj in (("ADDED", pod("c", "6")), ("BOOKMARK", pod("", "7")), ("DELETED", pod("c", "8"))):
             yield orjson.dumps({"type": kind, "object": obj}) + b"\n"
 
@@ -103,7 +103,7 @@ class Large(FakeClient):
         listed = {"kind": "PodList", "apiVersion": "v1", "metadata": metadata, "items": items}
         return options["decode"](orjson.dumps(listed))
 
-    async def stream(self, path: str, query: str, *, unhurried: bool) -> AsyncIterator[bytes]:
+    async def stream(self, path: str, query: str, **options: Any) -> AsyncIterator[bytes]:
         expired = {"kind": "Status", "status": "Failure", "code": 410, "reason": "Expired", "message": "too old"}
         events = [("MODIFIED", replica(0, "6")), ("BOOKMARK", pod("", "7")), ("DELETED", replica(1, "8"))]
         for kind, obj in [*events, ("ERROR", expired)]:
@@ -195,7 +195,7 @@ def test_a_watch_reports_versions_and_errors_that_the_shape_does_not_declare():
 
 def test_a_version_that_the_server_has_not_reached_is_expired():
     class Behind(FakeClient):
-        async def stream(self, path: str, query: str, *, unhurried: bool) -> AsyncIterator[bytes]:
+        async def stream(self, path: str, query: str, **options: Any) -> AsyncIterator[bytes]:
             cause = {"reason": "ResourceVersionTooLarge", "message": "Too large resource version"}
             status = errors.ApiError(504, "Timeout", "Too large resource version", {"causes": [cause]}).status()
             yield orjson.dumps({"type": "ERROR", "object": status}) + b"\n"
