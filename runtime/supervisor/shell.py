@@ -37,6 +37,7 @@ from kubus.runtime.supervisor.datadir import DISK_FULL_REMEDY
 from kubus.runtime.supervisor.journal import SupervisorLog
 from kubus.runtime.supervisor.link_faults import LinkFaultSender
 from kubus.runtime.supervisor.logs import OpenLogs, cause_of_crash, one_line
+from kubus.runtime.supervisor.maintenance import Work, keep_running
 from kubus.runtime.supervisor.messages import SUPERVISOR_NAME
 from kubus.runtime.supervisor.peers import PeerSender
 from kubus.runtime.supervisor.prober import Prober
@@ -128,9 +129,10 @@ class Supervisor:
             self._journal.write("killed a process left by the previous run", "warning", child=name)
         self._journal.write("starting", pid=os.getpid(), children=list(self.core.children))
         self._hold_log(SUPERVISOR_NAME)
-        upkeep = [self._start_background_task(work) for work in (self._rotate_logs(), self._check_fork_server())]
+        works: dict[str, Work] = {"log rotation": self._rotate_logs, "the fork server": self._check_fork_server}
         if self.cluster.custom_users:
-            upkeep.append(self._start_background_task(self._copy_keys_on_change()))
+            works["the keys of custom actors"] = self._copy_keys_on_change
+        upkeep = [self._start_background_task(keep_running(name, work, self.log_event)) for name, work in works.items()]
         self.handle_event(events.StartRequested())
         try:
             await self.stopped.wait()

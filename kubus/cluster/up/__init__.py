@@ -16,7 +16,6 @@ records                                            the config that is recorded i
 control_plane_user                                 the control plane's user, and the files that it must read
 custom_users                                       which user each custom actor runs as
 supervise, detach                                  run the supervisor in the foreground or in the background
-maintenance                                        restarts the supervisor's background work after a failure
 remote_control                                     opens the supervisor to the control-plane machines
 file_repair                                        recreates files that are removed while the cluster runs
 readiness, pool_readiness                          wait until the cluster is usable

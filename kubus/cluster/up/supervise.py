@@ -33,7 +33,6 @@ from kubus.cluster.time_advance.service import serve_time_advances
 from kubus.cluster.up import after_reset, other_machines
 from kubus.cluster.up.control_plane_user import maintain_key_ownership
 from kubus.cluster.up.file_repair import FileRepair
-from kubus.cluster.up.maintenance import Work, keep_running
 from kubus.cluster.up.notify import SystemdNotifyReport
 from kubus.cluster.up.options import UpOptions
 from kubus.cluster.up.pool_nodes import is_pool_node, node_names, without_pool_nodes
@@ -57,6 +56,7 @@ from kubus.runtime.linux import libc
 from kubus.runtime.problems import set_problem
 from kubus.runtime.supervisor.datadir import DataDir
 from kubus.runtime.supervisor.events import AnnounceLifecycleChange
+from kubus.runtime.supervisor.maintenance import Work, keep_running
 from kubus.runtime.supervisor.messages import SUPERVISOR_NAME
 from kubus.runtime.supervisor.shell import ClusterSettings, Supervisor, handle_signals
 from kubus.runtime.system.user_namespace import is_rootless

@@ -14,7 +14,8 @@ LAUNCHER = """
 import asyncio, sys
 from pathlib import Path
 from kubus.cli.main import main
-from kubus.cluster.up import maintenance, supervise
+from kubus.cluster.up import supervise
+from kubus.runtime.supervisor import maintenance, shell
 
 marks = Path(sys.argv.pop(1))
 maintenance.FIRST_RETRY_S = maintenance.MAX_RETRY_S = 0.2
@@ -43,7 +44,7 @@ def keep_running(name, work, log):
 
     return maintenance.keep_running(name, planted_work, log)
 
-supervise.keep_running = keep_running
+shell.keep_running = supervise.keep_running = keep_running
 main()
 """
 
@@ -69,7 +70,7 @@ def test_each_task_shows_its_failure_and_resumes(cluster, tmp_path):
         return done.returncode != 0 and all(text in done.stdout + done.stderr for text in texts)
 
     tasks = sorted(path.name for path in (tmp_path / "started").iterdir())
-    assert {"certificates", "files", "snapshots"} < set(tasks)
+    assert {"certificates", "files", "log rotation", "snapshots", "the fork server"} < set(tasks)
     for names in itertools.batched(tasks, MAX_PROBLEMS, strict=False):
         for name in names:
             (tmp_path / "planted" / name).touch()

@@ -4,9 +4,9 @@ import asyncio
 
 import pytest
 
-from kubus.cluster.up.maintenance import RECOVERED_AFTER_S, keep_running
 from kubus.runtime import environment
 from kubus.runtime.problems import current_problems, set_problem
+from kubus.runtime.supervisor.maintenance import RECOVERED_AFTER_S, keep_running
 from tests.simulated.faults import virtual_time
 from tests.support.polling import until
 
