@@ -125,6 +125,7 @@ ROTATING = [
         "simulation-more", 36, f"{SIMULATION} kubus/simulation/long_actors.py", seeds=[Seeds("KUBUS_SIM_SEEDS", 0, 50)]
     ),
     Unit("changing-masters", 11, each(FAULTS + "/long_{}.py", "changing_masters absent_workers")),
+    Unit("restore-under-workers", 2, f"{FAULTS}/long_restore_under_workers.py"),
     Unit("membership", 14, f"{SIMULATION}::test_all_membership_seeds_pass", seeds=[Seeds("KUBUS_SIM_SEEDS", 0, 50)]),
     on_current(
         "planted-checks", 20, "tools/gate/long_planted_bugs.py containers/soak/long_soak.py::test_each_measure*"
