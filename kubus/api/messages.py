@@ -187,6 +187,7 @@ class MetricsRequest(Request, frozen=True, array_like=True, gc=False):
 SHARED_KEYS = frozenset({"encryption.yaml", "sa.key", "sa.pub"})
 REPORTED_KEYS = ("encryption.yaml", "sa.pub")  # the shared files that a KeyringReply includes
 ADMIN_LEASE_NAMESPACE, ADMIN_LEASE = "kube-system", "kubus-admin"  # held by the running administrative command
+ADMIN_LEASE_KEY = f"/registry/coordination.k8s.io/leases/{ADMIN_LEASE_NAMESPACE}/{ADMIN_LEASE}".encode()
 
 
 class KeyringReply(Record, frozen=True, array_like=True, gc=False):

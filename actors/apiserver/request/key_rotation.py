@@ -25,8 +25,7 @@ from kubus.actors.apiserver.storage.encryption.keyring import Keyring
 from kubus.actors.apiserver.storage.encryption.reencryption import read_key_usage, reencrypt_page
 from kubus.actors.state.messages import COMPACTED, Range
 from kubus.api.messages import (
-    ADMIN_LEASE,
-    ADMIN_LEASE_NAMESPACE,
+    ADMIN_LEASE_KEY,
     REPORTED_KEYS,
     SHARED_KEYS,
     CaCertificate,
@@ -57,7 +56,6 @@ from kubus.runtime.system.files import Fingerprint, file_fingerprint, write_if_c
 
 TOKEN_KEY_POLL_INTERVAL_S = 2.0  # interval between checks for changed token keys
 LOCK_POLL_INTERVAL_S = 0.02  # while another API server process of this machine writes the files
-ADMIN_LEASE_KEY = f"/registry/coordination.k8s.io/leases/{ADMIN_LEASE_NAMESPACE}/{ADMIN_LEASE}".encode()
 
 
 class KeyRotationHandler:

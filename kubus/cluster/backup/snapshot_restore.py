@@ -44,6 +44,7 @@ from kubus.api.machine.state_inventory import (
     Use,
 )
 from kubus.api.machine.volume_store import CLAIMS, DISKS, STORES, VOLUMES
+from kubus.api.messages import ADMIN_LEASE_KEY
 from kubus.bus.address import node_of
 from kubus.cluster.backup import file_trees, image_stores, inventory, node_files, unclaimed_volumes, untracked_volumes
 from kubus.cluster.backup.inventory import PersistentVolume
@@ -191,7 +192,16 @@ def plan_restore(file: Path, data_dir: Path, options: RestoreOptions) -> Restore
     if here:
         untracked_volumes.mark_as_written(state)
         unclaimed_volumes.retain(state)
+        _release_admin_lock(state)
     return plan
+
+
+def _release_admin_lock(state: Archive) -> None:
+    """Delete the Lease that the command which saved the snapshot held. Every member gets the same result."""
+    store = state.restored_state.machine.store
+    if store.get(ADMIN_LEASE_KEY) is not None:
+        store.delete(ADMIN_LEASE_KEY)
+        store.commit()
 
 
 def _state_actors(config: ClusterConfig) -> list[str]:

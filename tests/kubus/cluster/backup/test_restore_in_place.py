@@ -12,6 +12,7 @@ import pytest
 
 from kubus.actors.state.messages import Put
 from kubus.actors.state.snapshots.offline import read_stopped_member
+from kubus.api.messages import ADMIN_LEASE_KEY
 from kubus.cluster.backup import snapshot_restore
 from kubus.cluster.backup.restore_transaction import RestoreTransaction
 from kubus.cluster.keys import pki
@@ -166,6 +167,13 @@ def test_several_masters_restore_their_own_files_and_the_same_objects(stopped, k
         assert f"Kept volumes:\n  pv-{node}" in kubus(f"snapshot restore {node}.snapshot --data-dir {node} {flags}")
         assert Path(node, "pki/own.key").read_text() == node
     assert Path("m1/actors/state@m1/group").read_text() == Path("m2/actors/state@m2/group").read_text() != old_group
+
+
+def test_the_lock_of_the_command_that_saved_the_snapshot_is_not_restored(stopped):
+    other = ADMIN_LEASE_KEY + b"-other"
+    data_dir = stopped("m1", objects=[Put(key, b"{}") for key in (ADMIN_LEASE_KEY, other)])
+    store = read_stopped_member(data_dir / "actors/state@m1").machine.store
+    assert store.get(ADMIN_LEASE_KEY) is None and store.get(other) is not None
 
 
 def test_only_the_voters_of_the_snapshot_become_members(stopped, kubus):
