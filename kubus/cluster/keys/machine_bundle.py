@@ -50,6 +50,8 @@ class MachineBundle(msgspec.Struct, forbid_unknown_fields=True):
     config: ClusterConfig | None = None  # lets `kubus up` run without --config; absent in bundles from release 0.1.0
     registry_files: dict[str, str] = {}  # certificates and passwords for image registries, by path
     join: bool = False  # implies `kubus up --join`
+    # The datastore's cluster IDs before each reset. Absent if there was none, because earlier releases reject it.
+    replaced_ids: list[str] | msgspec.UnsetType = msgspec.UNSET
 
 
 def create_bundle(
@@ -78,7 +80,18 @@ def create_bundle(
         files[KUBELET_CERT_FILE] = _kubelet_pem(pki, config, nodes)
     registry_files = registries.read_stored_files(data_dir)
     bundle = MachineBundle(BUNDLE_FORMAT_VERSION, config.name, list(nodes), keys, files, config, registry_files, join)
+    if is_master:
+        bundle.replaced_ids = _replaced_cluster_ids(data_dir) or msgspec.UNSET
     return _encode_bundle(bundle)
+
+
+def _replaced_cluster_ids(data_dir: Path) -> list[str]:
+    """The survivor of a reset has the IDs in its member's directory, and the other machines in the roster."""
+    from kubus.cluster.control_plane import founders, roster, roster_store  # unpacking a bundle needs none of them
+
+    groups = (founders.read_raft_group(data_dir, name) for name in founders.members_with_data(data_dir))
+    known = roster.decode_roster(roster_store.read_copy(data_dir).data).replaced_ids
+    return sorted({*known, *(each for group in groups if group for each in group.replaced_ids)})
 
 
 def check_bundle_nodes(data_dir: Path, config: ClusterConfig, nodes: Sequence[str], *, replace: bool = False) -> None:
@@ -165,8 +178,8 @@ def is_bundle(path: Path) -> bool:
     return own_file_predicate_by_content(is_valid)(path)
 
 
-def unpack_bundle(data_dir: Path, config: ClusterConfig, here: Sequence[str], text: bytes) -> None:
-    """Store a join bundle's keys and certificates. Raises BundleError if it is for other nodes, BadKeys or OSError."""
+def parse_own_bundle(data_dir: Path, config: ClusterConfig, here: Sequence[str], text: bytes) -> MachineBundle:
+    """Parse a join bundle. Raises BundleError if it is invalid, or is for another cluster or machine, or OSError."""
     bundle = parse_bundle(text)
     if bundle.cluster != config.name:
         raise BundleError(f"the bundle is for the cluster {bundle.cluster!r}, but the config is for {config.name!r}")
@@ -177,6 +190,12 @@ def unpack_bundle(data_dir: Path, config: ClusterConfig, here: Sequence[str], te
     pki = PkiPaths(data_dir / "pki")
     if path_exists(pki.ca_crt) and not is_same_ca(pki.ca_crt.read_bytes(), bundle.files.get(CA_CERT_FILE, "").encode()):
         raise BundleError(f"{pki.ca_crt} belongs to a different cluster than the bundle; use another --data-dir")
+    return bundle
+
+
+def unpack_bundle(data_dir: Path, config: ClusterConfig, here: Sequence[str], text: bytes) -> None:
+    """Store a join bundle's keys and certificates. Raises BundleError if it is for other nodes, BadKeys or OSError."""
+    bundle, pki = parse_own_bundle(data_dir, config, here, text), PkiPaths(data_dir / "pki")
     pki.directory.mkdir(mode=0o755, parents=True, exist_ok=True)
     for name, content in _merge_with_local_key_files(pki.directory, bundle.files).items():
         mode = KEY_MODE if name.endswith((".key", ".pem", ".yaml")) else CERTIFICATE_MODE

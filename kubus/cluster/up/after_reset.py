@@ -26,30 +26,56 @@ def excluded_member_message(data_dir: Path, names: Iterable[str]) -> str:
     return next((group.cluster_reset_message(name, outdated[name]) for name in names if name in outdated), "")
 
 
-def handle_outdated_data(data_dir: Path, up_options: UpOptions, report: Callable[[str], None]) -> None:
+def handle_outdated_data(
+    data_dir: Path, up_options: UpOptions, report: Callable[[str], None], bundle: bytes | None = None
+) -> tuple[str, ...]:
     """Refuse to start if `kubus member reset` was interrupted or has made this machine's datastore files obsolete.
 
-    With --join, obsolete files are moved to a backup instead. Raises ConfigChangeError or OSError.
+    With --join, obsolete files are moved to a backup instead, and their members are returned. `bundle` is the content
+    of --bundle, from which a machine that was off learns of the reset. Raises ConfigChangeError or OSError.
     """
     record = reset_record.read(data_dir)
     if record is not None and not record.is_finished:
         raise ConfigChangeError("`kubus member reset` was interrupted. Run `kubus member reset` again to finish it")
     outdated = _members_excluded_by_reset(data_dir)
-    if not outdated:
-        return
-    name, reported_by = next(iter(outdated.items()))
     local = local_nodes(up_options.config, up_options.here)
-    is_elsewhere = node_of(reported_by) not in local
-    if is_elsewhere and not (up_options.join and up_options.bundle):
-        raise ConfigChangeError(group.cluster_reset_message(name, reported_by))
-    if not up_options.join:
-        raise ConfigChangeError(f"the cluster was reset without {name}, so its data is outdated. Run `kubus up --join`")
-    copy = state_copies.create_backup_copy(data_dir, outdated)
+    is_elsewhere = True
+    if outdated:
+        name, reported_by = next(iter(outdated.items()))
+        is_elsewhere = node_of(reported_by) not in local
+        if is_elsewhere and not (up_options.join and up_options.bundle):
+            raise ConfigChangeError(group.cluster_reset_message(name, reported_by))
+        if not up_options.join:
+            raise ConfigChangeError(
+                f"the cluster was reset without {name}, so its data is outdated. Run `kubus up --join`"
+            )
+    from_bundle = _members_excluded_by_bundle(data_dir, up_options, bundle) if up_options.join else []
+    if not (names := tuple(dict.fromkeys([*outdated, *from_bundle]))):
+        return ()
+    copy = state_copies.create_backup_copy(data_dir, names)
     if is_elsewhere:
         _delete_secret_keys(bus_keys.key_directory(data_dir), keep=local)
-    for each in outdated:
+    for each in names:
         state_copies.empty_state_directory(data_dir, each)
-    report(f"The outdated data of {', '.join(outdated)} was moved to {copy}.")
+    report(f"The outdated data of {', '.join(names)} was moved to {copy}.")
+    return names
+
+
+def _members_excluded_by_bundle(data_dir: Path, up_options: UpOptions, text: bytes | None) -> list[str]:
+    """Return the local datastore members whose group a bundle lists as replaced. Raises ConfigChangeError."""
+    if text is None:
+        return []
+    from kubus.cluster.keys.machine_bundle import BundleError, parse_own_bundle  # most starts have no bundle
+
+    config = up_options.config
+    try:
+        replaced_ids = parse_own_bundle(data_dir, config, up_options.here or tuple(config.nodes), text).replaced_ids
+    except BundleError as error:
+        raise ConfigChangeError(f"{up_options.bundle}: {error}") from error
+    if replaced_ids is msgspec.UNSET:
+        return []
+    groups = {name: founders.read_raft_group(data_dir, name) for name in founders.members_with_data(data_dir)}
+    return [name for name, each in groups.items() if each is not None and each.cluster_id in replaced_ids]
 
 
 def _members_excluded_by_reset(data_dir: Path) -> dict[str, str]:

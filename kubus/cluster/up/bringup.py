@@ -273,7 +273,8 @@ def _prepare_data_dir(data_dir: Path, up_options: UpOptions, report: Callable[[s
     config, here = up_options.config, up_options.here
     _remove_empty_records(data_dir)
     before = recorded_config_if_readable(data_dir)
-    after_reset.handle_outdated_data(data_dir, up_options, report)
+    bundle = _read_bundle(up_options)
+    outdated = after_reset.handle_outdated_data(data_dir, up_options, report, bundle)
     changes.check_config_change(
         before, config, changes.summarize_existing_data(data_dir, config), here, join=up_options.join
     )
@@ -294,7 +295,7 @@ def _prepare_data_dir(data_dir: Path, up_options: UpOptions, report: Callable[[s
 
         ports.forward_control_plane_ports(config, data_dir, here)
     check_networks(config, data_dir, here)
-    install_bundle(data_dir, up_options)
+    install_bundle(data_dir, up_options, bundle)
     if has_roster(config):
         _check_keys_with_roster(data_dir, local_nodes(config, here))
     store_registry_files(config, data_dir, report)
@@ -317,7 +318,7 @@ def _prepare_data_dir(data_dir: Path, up_options: UpOptions, report: Callable[[s
     making.wait()
     _check_encryption_keys_exist(data_dir, config, here)
     _prepare_time_offset(data_dir)
-    return replace(up_options, config=config, joining=joining), run_dir
+    return replace(up_options, config=config, joining=joining, outdated=outdated), run_dir
 
 
 def _remove_empty_records(data_dir: Path) -> None:
@@ -507,16 +508,22 @@ def _check_ipv6() -> None:
         )
 
 
-def install_bundle(data_dir: Path, up_options: UpOptions) -> None:
+def _read_bundle(up_options: UpOptions) -> bytes | None:
+    """Return the content of --bundle, which can be a pipe and is therefore read once. Raises StartupError."""
+    try:
+        return None if up_options.bundle is None else read_bytes(up_options.bundle, allow_pipe=True)
+    except UserFileError as error:
+        raise StartupError(str(error), exits.BAD_CONFIG) from error
+
+
+def install_bundle(data_dir: Path, up_options: UpOptions, bundle: bytes | None = None) -> None:
     """Unpack the join bundle with this machine's credentials. Raises StartupError if a joining machine has none."""
     config, here = up_options.config, up_options.here
-    if up_options.bundle is not None:
+    if bundle is not None:
         from kubus.cluster.keys.machine_bundle import BundleError, unpack_bundle
 
         try:
-            unpack_bundle(data_dir, config, here or tuple(config.nodes), read_bytes(up_options.bundle, allow_pipe=True))
-        except UserFileError as error:
-            raise StartupError(str(error), exits.BAD_CONFIG) from error
+            unpack_bundle(data_dir, config, here or tuple(config.nodes), bundle)
         except (BundleError, BadKeys) as error:
             raise StartupError(f"{up_options.bundle}: {error}", exits.BAD_CONFIG) from error
         return

@@ -17,5 +17,6 @@ class UpOptions:
     here: tuple[str, ...] = ()  # the nodes that run on this machine; empty means all
     join: bool = False  # new control-plane nodes join an existing cluster instead of bootstrapping one
     joining: tuple[str, ...] = ()  # the state actors that join
+    outdated: tuple[str, ...] = ()  # those whose data from before a reset this start has moved away
     bundle: Path | None = None  # the bundle file with this machine's credentials
     min_ready_timeout_s: float = 0.0  # extends the time that the cluster has to become ready

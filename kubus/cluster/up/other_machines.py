@@ -35,8 +35,13 @@ async def report_unreachable(client: Client, directory: Directory, report: Calla
         await asyncio.sleep(CONNECT_TIMEOUT_S)
 
 
-async def join_datastore(client: Client, directory: Directory, empty: Collection[str], report: ProgressReport) -> None:
-    """Add this machine's new members to the datastore. `empty` had no data at this start. Raises NotReadyError."""
+async def join_datastore(
+    client: Client, directory: Directory, empty: Collection[str], report: ProgressReport, outdated: Collection[str] = ()
+) -> None:
+    """Add this machine's new members to the datastore. Raises NotReadyError.
+
+    `empty` had no data at this start, and `outdated` are those whose data this start has moved away.
+    """
     endpoints = {name: directory.work(name) for name in directory.of_role("state")}
     for name in [name for name in endpoints if name not in directory.remote]:
         try:
@@ -44,7 +49,7 @@ async def join_datastore(client: Client, directory: Directory, empty: Collection
                 continue
             report.progress(f"Waiting for the datastore's leader to add {name}, and for {name} to copy its data.")
             if name in empty:
-                await check_not_already_voter(client, endpoints, name)
+                await check_not_already_voter(client, endpoints, name, is_outdated=name in outdated)
             await members.add_member(client, endpoints, name, within_s=members.CATCH_UP_TIMEOUT_S)
         except (BusError, members.NoLeaderError) as error:
             raise NotReadyError(
@@ -59,18 +64,26 @@ async def _was_joining(client: Client, endpoint: str) -> bool:
     return status.is_learner and (status.member in status.members or not status.last_index)
 
 
-async def check_not_already_voter(client: Client, endpoints: dict[str, str], name: str) -> None:
-    """Raise NotReadyError if a datastore member that joins without data is already listed as a voting member."""
+async def check_not_already_voter(
+    client: Client, endpoints: dict[str, str], name: str, *, is_outdated: bool = False
+) -> None:
+    """Raise NotReadyError if a datastore member that joins without data is already listed as a voting member.
+
+    An outdated one is removed instead. It had rejoined before a copy from before the reset replaced its data.
+    """
     others = {each: endpoint for each, endpoint in endpoints.items() if each != name}
     try:
         group = await members.call_leader(client, others, MemberListRequest(), within_s=members.CATCH_UP_TIMEOUT_S)
     except DeadlineExceeded:
         return  # the leader is slow; adding the member is retried for longer
-    if any(member.name == name and member.votes for member in group.members):
+    if not any(member.name == name and member.votes for member in group.members):
+        return
+    if not is_outdated:
         raise NotReadyError(
             f"{name} has lost its data, but it is still a datastore member. Run `kubus member remove {name}`, then "
             f"`kubus member add {name}`"
         )
+    await members.remove_member(client, others, name, within_s=members.CATCH_UP_TIMEOUT_S)
 
 
 async def wait_until_voting_members(client: Client, directory: Directory, deadline: float) -> None:

@@ -305,7 +305,7 @@ def _stop_if_member_excluded(
 ) -> None:
     """Stop this machine's components if `kubus member reset` excluded its datastore member, to avoid stale reads."""
     if message := after_reset.excluded_member_message(supervisor.cluster.data_dir, [name]):
-        if up_options.join and up_options.bundle:  # the usual advice is the command that has just run
+        if up_options.join and up_options.bundle:  # the bundle did not name the reset, but is the usual advice
             message = f"{name} has just learned that the cluster was reset. Repeat this command to replace its data"
         _stop_excluded_machine(supervisor, observer, report, message)
 
@@ -385,7 +385,7 @@ async def _run_readiness_checks(
             if up_options.join:
                 if roster is not None:
                     await roster.refresh()  # the leader may have joined after this machine's bundle was made
-                await other_machines.join_datastore(client, directory, up_options.joining, report)
+                await other_machines.join_datastore(client, directory, up_options.joining, report, up_options.outdated)
             await readiness.wait_for_api()
         finally:
             reporter.cancel()

@@ -62,9 +62,7 @@ def test_both_machines_return_after_a_reset(hosts: Hosts):
     hosts["m3"].run("kubus down")
     hosts["m2"].run("kubus down && kubus member reset && kubus up --detach")
     hosts["m2"].run("kubus bundle create m3 --replace -o m3.bundle")
-    join = "kubus up --bundle m3.bundle --join --detach"
-    assert "Repeat this command" in hosts["m3"].run(join, status=5)
-    eventually(lambda: hosts["m3"].run(join), "m3 has stopped, and joins", LIMIT_S)
+    assert "outdated data of state@m3 was moved" in hosts["m3"].run("kubus up --bundle m3.bundle --join --detach 2>&1")
     copy = hosts["first"].disk / "kubus/cache/roster"
     eventually(lambda: b'"m1"' not in copy.read_bytes(), "the new roster has replaced the old one", LIMIT_S)
     hosts["first"].run("kubus down && kubus up --detach")

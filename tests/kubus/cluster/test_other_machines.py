@@ -96,3 +96,19 @@ def test_a_member_that_has_yet_to_learn_of_a_reset_is_not_advised_to_add_itself(
     assert is_voting("new") is False
     with pytest.raises(NotReadyError, match="kubus member add state@m3"):
         is_voting("old")
+
+
+def test_a_voter_without_data_is_replaced_only_if_this_start_has_moved_its_data_away(monkeypatch):
+    calls = AsyncMock()
+    monkeypatch.setattr(other_machines.members, "remove_member", calls.remove)
+    monkeypatch.setattr(other_machines.members, "add_member", calls.add)
+
+    def join(client, outdated):
+        calls.reset_mock()
+        asyncio.run(other_machines.join_datastore(client, CLUSTER, ["state@m2"], Mock(), outdated))
+        return [call[0] for call in calls.mock_calls]
+
+    assert join(Client(), ["state@m2"]) == ["remove", "add"]
+    assert join(Client(members=[WHOLE[0], WHOLE[2]]), ["state@m2"]) == ["add"]
+    with pytest.raises(NotReadyError, match="kubus member remove state@m2"):
+        join(Client(), [])

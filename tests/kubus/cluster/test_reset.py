@@ -19,7 +19,7 @@ from kubus.bus import RemoteError, keys
 from kubus.cluster.control_plane import reset, reset_record
 from kubus.cluster.control_plane.reset import ResetError, ResetPlan
 from kubus.cluster.control_plane.roster import Roster
-from kubus.cluster.keys import bus_keys
+from kubus.cluster.keys import bus_keys, machine_bundle, pki
 from kubus.cluster.up import after_reset
 from kubus.cluster.up.changes import ConfigChangeError
 from kubus.cluster.up.options import UpOptions
@@ -181,3 +181,27 @@ def test_a_member_that_joined_after_a_reset_passes_that_reset_on(data_dir, monke
     monkeypatch.setattr(reset, "read_stopped_member", read_with_roster)
     reset.finish_reset(data_dir, reset.begin_reset(data_dir, PLAN))
     assert read_stopped_member(data_dir / "actors" / "state@m2").group.replaced_ids == ["first", second]
+
+
+def test_a_machine_that_stayed_off_learns_of_the_reset_from_its_own_bundle(data_dir, tmp_path):
+    def join(bundle, join=True):
+        options = UpOptions(CONFIG, m3, 0.0, here=("m3",), join=join, bundle=tmp_path / "bundle")
+        return after_reset.handle_outdated_data(m3, options, print, bundle)
+
+    m3 = tmp_path / "m3"
+    write_follower(m3 / "actors" / "state@m3")
+    pki.ensure_pki(data_dir, CONFIG)
+    before = machine_bundle.create_bundle(data_dir, CONFIG, ["m3"])
+    machine_bundle.unpack_bundle(m3, CONFIG, ["m3"], before)
+    assert b"replaced_ids" not in before and join(before) == ()
+
+    reset.finish_reset(data_dir, reset.begin_reset(data_dir, PLAN))
+    with pytest.raises(ConfigChangeError, match="the bundle is for m1"):
+        join(machine_bundle.create_bundle(data_dir, CONFIG, ["m1"], replace=True))
+    after = machine_bundle.create_bundle(data_dir, CONFIG, ["m3"], replace=True)
+    assert join(after, join=False) == ()
+    assert join(after) == ("state@m3",)
+    assert list((m3 / "actors" / "state@m3").iterdir()) == [] and list(m3.glob("replaced/*/actors/state@m3/group"))
+
+    write_follower(m3 / "actors" / "state@m3", names=["state@m3"])  # any other group, such as the one that it joins
+    assert join(after) == ()
