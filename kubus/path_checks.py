@@ -3,6 +3,9 @@
 The methods of `Path` return False for every error, so a denied access or a failing disk would look like a missing file,
 which Kubus might then replace or leave out of a backup. Use `os.path` and `Path.glob` only where an unknown answer is
 as good as "no".
+
+A symbolic link that dangles or loops counts as missing, because Pods can create such links, and these must not block a
+clean-up. Where a link stands for data that Kubus needs, call `check_link` first.
 """
 
 import errno
@@ -36,6 +39,16 @@ def is_block_device(path: Path) -> bool:
 
 def is_symlink(path: Path) -> bool:
     return stat.S_ISLNK(_mode(path, follow_symlinks=False))
+
+
+def check_link(path: Path) -> None:
+    """Raise OSError if the path is a symbolic link that cannot be followed."""
+    if is_symlink(path):
+        try:
+            path.stat()
+        except OSError as error:
+            cause = f"cannot follow the link {path} to {os.readlink(path)}: {error.strerror}"
+            raise OSError(f"{cause}; mount its disk, or correct the link") from error
 
 
 def find_paths(directory: Path, pattern: str) -> list[Path]:

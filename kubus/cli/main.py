@@ -1,5 +1,6 @@
 """The entry point of `kubus`. It imports click only for a command, because that takes longer than starting Python."""
 
+import errno
 import os
 import sys
 
@@ -29,15 +30,21 @@ def main() -> None:
     except PermissionError as error:
         if error.filename is None:
             raise
-        sys.stderr.write(f"kubus: cannot access {error.filename}: {error.strerror}\n")
-        sys.exit(exits.FAILURE)
+        _exit_for_inaccessible_file(error)
     except OSError as error:
         from kubus.runtime.system.full_disk import is_disk_full_error
 
         if not is_disk_full_error(error):
-            raise
+            if error.errno not in (errno.ELOOP, errno.EIO, errno.EISDIR) or error.filename is None:
+                raise
+            _exit_for_inaccessible_file(error)
         sys.stderr.write(f"kubus: {error if error.filename else 'cannot write the output: no space left on device'}\n")
         os._exit(exits.FAILURE)  # skips the flush at exit, which would fail again
+
+
+def _exit_for_inaccessible_file(error: OSError) -> None:
+    sys.stderr.write(f"kubus: cannot access {error.filename}: {error.strerror}\n")
+    sys.exit(exits.FAILURE)
 
 
 def _run_command_line() -> None:

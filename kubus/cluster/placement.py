@@ -2,7 +2,7 @@
 
 from collections.abc import Collection
 
-from kubus.api.addresses import processes_of, roles_of
+from kubus.api.addresses import MASTER_ROLES, processes_of, roles_of
 from kubus.api.config import ClusterConfig, NodeConfig
 from kubus.api.simulated_nodes import additional_kubelet_processes
 
@@ -23,6 +23,11 @@ def possible_kubelet_processes(config: ClusterConfig) -> list[str]:
 def local_nodes(config: ClusterConfig, here: Collection[str]) -> dict[str, NodeConfig]:
     """Return the nodes that run on this machine: those named in `here`, or all nodes if `here` is empty."""
     return {name: node for name, node in config.nodes.items() if not here or name in here}
+
+
+def runs_control_plane(config: ClusterConfig, here: Collection[str]) -> bool:
+    """Return whether the machine with these nodes has a control-plane node, and therefore holds the CA keys."""
+    return any(not MASTER_ROLES.isdisjoint(node.roles) for node in local_nodes(config, here).values())
 
 
 def is_multi_machine(config: ClusterConfig) -> bool:

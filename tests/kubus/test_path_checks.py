@@ -11,8 +11,9 @@ from kubus.actors.apiserver.history import journal
 from kubus.actors.kubelet.node.paths import KubeletPaths
 from kubus.actors.kubelet.volumes.csi import records
 from kubus.actors.kubelet.volumes.store import VolumeStore
-from kubus.api.machine.state_inventory import nodes_with_runtime_state
+from kubus.api.machine.state_inventory import check_essential_links, nodes_with_runtime_state
 from kubus.bus import keys
+from kubus.cli import main
 from kubus.cli.lifecycle import list as list_command
 from kubus.cluster import named_clusters
 from kubus.cluster.backup.inventory import volumes_without_data
@@ -128,3 +129,24 @@ def test_the_list_of_clusters_names_a_directory_without_access(tmp_path, monkeyp
     (closed := named_clusters.data_dir_for("a")).mkdir(parents=True)
     monkeypatch.setattr(os, "access", lambda path, mode: path != closed)
     assert f"{closed} may contain a cluster" in CliRunner().invoke(list_command.command).output
+
+
+@pytest.mark.parametrize("name", ["pki/bus/kubelet@w1.key", "cluster.json", "nodes/added.json", "actors/state@m1/a"])
+def test_a_link_to_essential_state_must_lead_somewhere(tmp_path, name):
+    (link := tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
+    link.symlink_to(target := tmp_path / "target")
+    target.touch()
+    check_essential_links(tmp_path)
+    target.unlink()
+    target.symlink_to(link)
+    with pytest.raises(OSError, match=f"cannot follow the link .*{name}"):
+        check_essential_links(tmp_path)
+
+
+def test_a_command_names_a_file_that_it_cannot_read(tmp_path, monkeypatch, capsys):
+    (link := tmp_path / "cluster.json").symlink_to("cluster.json")
+    monkeypatch.setattr("kubus.runtime.process.python_gc.tune_for_command", lambda: None)
+    monkeypatch.setattr(main, "_run_command_line", link.read_bytes)
+    with pytest.raises(SystemExit, match="1"):
+        main.main()
+    assert f"kubus: cannot access {link}: " in capsys.readouterr().err

@@ -13,7 +13,7 @@ from fnmatch import fnmatchcase
 from pathlib import Path, PurePath
 from typing import NamedTuple
 
-from kubus.path_checks import find_paths, is_directory
+from kubus.path_checks import check_link, find_paths, is_directory
 
 
 class Saved(enum.Enum):
@@ -137,6 +137,12 @@ DATA_DIRECTORY = (
     *_recreatable("part of the file system", "lost+found", "actors/lost+found"),
 )
 
+# The keys, records and datastore, with their directories. Pods write to none of them.
+_ESSENTIAL_PATTERNS = (
+    *("pki", "pki/*", "pki/*/*", "actors", "actors/state@*", "actors/state@*/*"),
+    *(entry.pattern for entry in DATA_DIRECTORY if entry.saved is Saved.AS_RECORD),
+)
+
 _UNFINISHED_WRITE = StatePath("*.new", "a file that was being replaced", is_recreatable=True)
 _TEMPORARY_SUFFIX = re.compile(r"(\.\d+)?\.new$")  # of `atomic_write`
 _PATTERNS = sorted(((entry.pattern.split("/"), entry) for entry in DATA_DIRECTORY), key=lambda pair: -len(pair[0]))
@@ -178,6 +184,13 @@ def scan(data_dir: Path, below: str = "") -> Iterator[tuple[str, StatePath]]:
             yield path, classify(name)
         else:
             yield path, UNDECLARED if entry.is_parent else entry
+
+
+def check_essential_links(data_dir: Path) -> None:
+    """Raise OSError if a broken link hides keys, records or the datastore, which would otherwise count as missing."""
+    for pattern in _ESSENTIAL_PATTERNS:
+        for path in find_paths(data_dir, pattern):
+            check_link(path)
 
 
 def nodes_with_runtime_state(data_dir: Path) -> list[str]:

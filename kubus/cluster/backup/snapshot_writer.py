@@ -31,7 +31,7 @@ from kubus.api.config import ClusterConfig
 from kubus.api.machine import added_nodes
 from kubus.api.machine.data_dir_location import is_vacated, previous_path
 from kubus.api.machine.network import instance_id_at
-from kubus.api.machine.state_inventory import KEYS, NODE_LOGS, classify
+from kubus.api.machine.state_inventory import KEYS, NODE_LOGS, check_essential_links, classify
 from kubus.api.machine.volume_store import DISK_IMAGE, VOLUMES, is_volume_name, recorded_disks
 from kubus.api.meta import now_rfc3339
 from kubus.api.shared_keys import KeyFileError
@@ -150,6 +150,7 @@ def save(
     _check_output_path(file, data_dir)
     if path_exists(data_dir / RESTORE_IN_PROGRESS_DIR):
         raise SaveError(f"a restore into {data_dir} has not finished, so there is no cluster to save")
+    check_essential_links(data_dir)
     freezer.thaw_all_pods(_instance_id_in_cgroup_names(data_dir))
     with contextlib.ExitStack() as stack:
         job = _SaveJob(data_dir, config, _SnapshotWriter(stack.enter_context(open_output_file(file, _is_snapshot))))

@@ -33,12 +33,13 @@ from kubus.cluster.backup.snapshot_restore import (
     read_saved_config,
     read_snapshot,
 )
-from kubus.cluster.placement import is_multi_machine
+from kubus.cluster.placement import is_multi_machine, runs_control_plane
 from kubus.cluster.up.records import CONFIG_RECORD
 from kubus.path_checks import path_exists
 from kubus.runtime.linux import ext4
 
 RECORDS = (STORES, CLAIMS, DISKS)
+AUTHORITIES = ("pki/ca", "pki/front-proxy-ca", "pki/etcd/ca")
 
 
 @dataclass
@@ -83,6 +84,7 @@ def verify(file: Path) -> Verification:
     contents = result.archive.manifest.inventory
     if not result.archive.file_content(CA_CERT_PATH):
         result.problems.append(f"it lacks {CA_CERT_PATH}, so a restore invalidates all kubeconfigs")
+    result.problems += _find_missing_ca_keys(result.archive)
     if contents.has_state:
         _verify_objects(result)
     listing: dict[str, _SavedDirectory] = {}
@@ -116,6 +118,15 @@ def find_unreadable_objects(plan: RestorePlan) -> list[str]:
     own_keys = KeyFile(own) if path_exists(own) else None
     named_keys = KeyFile(plan.data_dir / named) if named else None
     return decrypt_objects(_stored_values(plan.state), own_keys, named_keys).problems
+
+
+def _find_missing_ca_keys(archive: Archive) -> Iterator[str]:
+    if not archive.file_content(CONFIG_RECORD):
+        return
+    if runs_control_plane(read_saved_config(archive), archive.manifest.inventory.nodes):
+        for ca in AUTHORITIES:
+            if archive.file_content(f"{ca}.crt") and not archive.file_content(f"{ca}.key"):
+                yield f"it lacks {ca}.key, without which the restored control plane cannot start"
 
 
 def _stored_values(archive: Archive) -> dict[bytes, bytes]:

@@ -6,7 +6,7 @@ from pathlib import Path
 
 from kubus.api.addresses import bus_endpoints, nodes_of_role
 from kubus.api.config import ClusterConfig
-from kubus.cluster.placement import actor_names
+from kubus.cluster.placement import actor_names, runs_control_plane
 from kubus.path_checks import path_exists
 
 
@@ -18,7 +18,8 @@ def prepare_keys(data_dir: Path, config: ClusterConfig, here: Collection[str]) -
         bus_keys.generate_missing_keys(
             bus_keys.key_directory(data_dir), actor_names(config), here or tuple(config.nodes)
         )
-    if path_exists(pki.PkiPaths(data_dir / "pki").ca_crt) and not path_exists(pki.PkiPaths(data_dir / "pki").ca_key):
+    paths = pki.PkiPaths(data_dir / "pki")
+    if not runs_control_plane(config, here) and path_exists(paths.ca_crt) and not path_exists(paths.ca_key):
         return  # a worker machine has no CA key
     pki.ensure_pki(data_dir, config)
     with contextlib.suppress(kubeconfig.EndpointUnknownError):  # it is rewritten once the port is known

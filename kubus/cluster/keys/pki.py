@@ -79,6 +79,7 @@ def ensure_pki(data_dir: Path, config: ClusterConfig, options: RenewalOptions | 
     pki = PkiPaths(Path(data_dir) / "pki")
     pki.directory.mkdir(mode=0o755, parents=True, exist_ok=True)
     when = options or RenewalOptions(datetime.datetime.now(datetime.UTC))
+    _require_key_of_existing_ca(pki, "ca")  # or the cluster would count as new
     # Enable encryption only for a new cluster, and only if the user has not supplied encryption keys.
     is_new = not path_exists(pki.ca_key) and not find_paths(Path(data_dir), ENCRYPTION_IN_USE.pattern)
     if is_new and not encryption.read(pki.directory):
@@ -164,7 +165,14 @@ def _ensure_etcd_certificates(pki: PkiPaths, config: ClusterConfig, when: Renewa
     _ensure_leaf_certificate(ca, "client", _subject_name("etcd-client"))
 
 
+def _require_key_of_existing_ca(pki: PkiPaths, name: str) -> None:
+    """Raise PkiError if a CA has lost its key. A new key would not match the certificate that clients trust."""
+    if path_exists(pki.crt(name)) and not path_exists(key := pki.key(name)):
+        raise PkiError(f"{key} does not exist, but {pki.crt(name)} does. {_remedy(key)}")
+
+
 def _ensure_ca(pki: PkiPaths, name: str, common_name: str, when: RenewalOptions) -> _Issuer:
+    _require_key_of_existing_ca(pki, name)
     path, key, now = pki.crt(name), _load_or_create_key(pki.key(name)), when.now
     subject = _subject_name(common_name)
     if path_exists(path):

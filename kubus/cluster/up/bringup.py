@@ -26,7 +26,7 @@ from kubus.api.addresses import (
 )
 from kubus.api.config import ClusterConfig
 from kubus.api.machine.added_nodes import with_added
-from kubus.api.machine.state_inventory import ENCRYPTION_IN_USE, SNAPSHOT_SERIES
+from kubus.api.machine.state_inventory import ENCRYPTION_IN_USE, SNAPSHOT_SERIES, check_essential_links
 from kubus.api.shared_keys import ENCRYPTION_FILE
 from kubus.bus.keys import BadKeys
 from kubus.cluster import exits
@@ -69,7 +69,7 @@ from kubus.cluster.up.records import (
 from kubus.cluster.up.registries import store_registry_files
 from kubus.cluster.up.report import ProgressReport
 from kubus.containerd.paths import containerd_paths
-from kubus.path_checks import find_paths, is_regular_file, path_exists
+from kubus.path_checks import check_link, find_paths, is_regular_file, path_exists
 from kubus.runtime import release
 from kubus.runtime.config import ConfigError
 from kubus.runtime.forkserver.link import ForkServerClient
@@ -213,6 +213,7 @@ def _prepare_startup(
     try:
         with machine_lock(data_dir, report.note):
             with explain_full_disk(data_dir, DISK_FULL_REMEDY):
+                check_essential_links(data_dir)
                 handle_moved_data_dir(data_dir, up_options.config, report.note)
                 up_options, run_dir = _prepare_data_dir(data_dir, _with_later_nodes(up_options), report.note)
             privilege_drop = _prepare_control_plane_user(up_options, data_dir, run_dir, report.note)
@@ -398,6 +399,7 @@ def _check_encryption_keys_exist(data_dir: Path, config: ClusterConfig, here: Co
     named = config.apiserver.encryption_provider_config
     has_api_server = any("apiserver" in node.roles for node in local_nodes(config, here).values())
     if named and has_api_server and not path_exists(data_dir / named):
+        check_link(data_dir / named)
         raise ConfigError(
             f"apiserver.encryption_provider_config: {data_dir / named} does not exist. Restore this file from your "
             "backup, because objects that were encrypted with its keys cannot be read with new ones"

@@ -235,3 +235,18 @@ def test_bundles_from_before_and_after_a_renewal_leave_the_renewed_ca(founder, t
     for bundle in (old, machine_bundle.create_bundle(founder, CONFIG, ["w1"]), old):
         machine_bundle.unpack_bundle(tmp_path / "w1", CONFIG, ["w1"], bundle)
     assert (tmp_path / "w1" / "pki" / "ca.crt").read_text() == renewed != json.loads(old)["files"]["ca.crt"]
+
+
+@pytest.mark.parametrize("name", ["ca.key", "front-proxy-ca.key"])
+def test_a_control_plane_machine_does_not_start_without_a_ca_key(founder, name):
+    (founder / "pki" / name).unlink()
+    before = files(founder)
+    with pytest.raises(pki.PkiError, match=f"pki/{name} does not exist"):
+        prepare_keys(founder, CONFIG, ["m1"])
+    assert files(founder) == before
+
+
+def test_a_worker_starts_without_a_ca_key(founder, tmp_path):
+    machine_bundle.unpack_bundle(tmp_path / "w1", CONFIG, ["w1"], machine_bundle.create_bundle(founder, CONFIG, ["w1"]))
+    prepare_keys(tmp_path / "w1", CONFIG, ["w1"])
+    assert "pki/ca.key" not in files(tmp_path / "w1")

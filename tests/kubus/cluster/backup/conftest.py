@@ -76,6 +76,7 @@ def stopped(tmp_path, kubus):
         files = [
             archive.StoredFile("cluster.json", 0o644, msgspec.json.encode(SEVERAL if node else ONE)),
             archive.StoredFile("pki/ca.crt", 0o644, b"authority"),
+            *([] if node == "w1" else [archive.StoredFile("pki/ca.key", 0o600, b"key")]),
             archive.StoredFile("pki/own.key", 0o600, node.encode()),
             archive.StoredFile("pki/encryption.yaml", 0o600, encryption.encode()),
         ]

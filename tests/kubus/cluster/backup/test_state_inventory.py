@@ -189,6 +189,7 @@ def test_links_large_files_and_odd_names_are_named(stopped, kubus, monkeypatch):
     data_dir = stopped()
     monkeypatch.setattr(saved_files, "MAX_FILE_BYTES", 10_000)
     (data_dir / "pki/large").write_bytes(bytes(10_001))
+    (data_dir / "pki/ca.key").unlink()
     (data_dir / "pki/ca.key").symlink_to("../../seed")
     (data_dir / os.fsdecode(b"\xff")).touch()
     (data_dir / "empty").mkdir()

@@ -157,3 +157,24 @@ def test_a_failed_write_that_only_the_trim_sees_is_reported(stopped, kubus, monk
 
     monkeypatch.setattr(disk_images, "trim", trim)
     assert "db can lack writes that were not synced: a write has failed" in kubus("snapshot save file --volumes")
+
+
+def test_only_a_control_plane_machine_needs_the_ca_key(stopped, kubus):
+    (stopped("m1") / "pki/ca.key").unlink()
+    assert not (stopped("w1") / "pki/ca.key").exists()
+    for node, status in (("m1", 1), ("w1", 0)):
+        kubus(f"snapshot save file --data-dir {node}")
+        assert ("it lacks pki/ca.key" in kubus("snapshot verify file", status)) == bool(status)
+
+
+def test_a_broken_link_to_keys_or_the_datastore_fails_the_save(stopped, kubus, tmp_path):
+    data_dir = stopped()
+    for path in (data_dir / name for name in ("pki", "pki/encryption.yaml", "actors", "actors/state@m1")):
+        path.rename(tmp_path / "held")
+        for target in (path.name, "unmounted"):
+            path.symlink_to(target)
+            assert f"cannot follow the link {path} to {target}" in kubus("snapshot save file", status=1)
+            path.unlink()
+        (tmp_path / "held").rename(path)
+    (data_dir / "volumes/pv-m1/loop").symlink_to("loop")  # a Pod can create this
+    kubus("snapshot save file --volumes")
