@@ -40,7 +40,7 @@ ON_DEMAND = (
     "actors/apiserver@*/encrypts", "actors/proxy@*/localhost-ports.json", "admin/link", "admin/merged.json",
     "admin/operator.kubeconfig", "admin/operator.log", "nodes/*/device_claims", "nodes/*/device_shares",
     "nodes/*/faults", "nodes/*/nothing", "nodes/*/volume-history", "plugin-code", "snapshots.json", "empty-kind-name",
-    "cache/roster", "kind-creator", "actors/proxy@*/starting-pods.*",
+    "cache/roster", "kind-creator", "actors/proxy@*/starting-pods.*", "actors/kubelet@*/allocations", "original.json",
     *(f"actors/{role}@*/tracing.on" for role in ROLES if role != "state"),
 )  # fmt: skip
 NOT_TESTED = {
