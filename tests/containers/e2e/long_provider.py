@@ -292,7 +292,7 @@ def test_a_nodes_files_outlive_its_container_and_docker_reaches_them(laptop: Lap
         has_canaries(laptop, "w1")
 
     assert_names_canaries(laptop.type("kubus snapshot save files.snapshot --volumes --images; kubus down"), "w1")
-    for purge in ("kubus down --purge --dry-run", "kubus down --purge"):
+    for purge in ("kubus down --purge --dry-run", "kubus down --purge --yes"):
         assert_names_canaries(output := laptop.type(purge), "w1")
         assert "(claim default/data)" in output and output.count("w1:") == 4
     laptop.type("kubus snapshot restore files.snapshot; kubus up --detach; kubus kubeconfig -o kubeconfig")
