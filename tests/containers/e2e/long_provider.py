@@ -99,7 +99,7 @@ echo logged >/var/log/app/log; echo edited >>/etc/debian_version; echo installed
 """
 DESCRIBE_UNUSUAL_FILES = """
 cd /srv/odd; stat --format '%N %f %u %g %h %b %y' . *; cat /var/log/app/log /etc/debian_version
-python3 -c 'import os; print(os.getxattr("sparse", "user.note"))'
+/opt/kubus/bin/python -c 'import os; print(os.getxattr("sparse", "user.note"))'
 """
 REAL_KIND_CONTEXT = (
     "kubectl config set-cluster kind-{0} --server https://127.0.0.1:1; kubectl config set-context kind-{0}"
