@@ -194,7 +194,8 @@ def test_a_long_data_directory_works_and_a_second_cluster_cannot_take_its_port(s
 
 def test_a_simulated_cluster_is_replaced_by_a_rootless_one(session: UserSession):
     session.type("kubus up --detach --simulated-nodes && kubus down")
-    purge, up = commands_in(session.type("! kubus up --detach --config single 2>&1").splitlines()[0])
+    output = session.type("! kubus up --detach --config single 2>&1")
+    purge, up = commands_in(next(line for line in output.splitlines() if line.startswith("kubus: ")))
     session.type(f"{purge} && {up} --detach")
     assert "containerd@w1" in session.type("kubus status")
 
