@@ -122,7 +122,7 @@ MACHINE_SKIPS = [
 ROTATING = [
     # Further seeds, and tests of the tests
     Unit(
-        "simulation-more", 36, f"{SIMULATION} kubus/simulation/long_actors.py", seeds=[Seeds("KUBUS_SIM_SEEDS", 0, 50)]
+        "simulation-more", 53, f"{SIMULATION} kubus/simulation/long_actors.py", seeds=[Seeds("KUBUS_SIM_SEEDS", 0, 50)]
     ),
     Unit("changing-masters", 11, each(FAULTS + "/long_{}.py", "changing_masters absent_workers")),
     Unit("restore-under-workers", 2, f"{FAULTS}/long_restore_under_workers.py"),
