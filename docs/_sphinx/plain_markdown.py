@@ -1,6 +1,7 @@
 """A Sphinx extension that keeps Sphinx's own markup out of the pages, so that they stay readable in the repository.
 
-It takes the navigation and the search topics from the manual's index, and resolves links into the repository.
+It takes the navigation and the search topics from the manual's index, resolves links into the repository, and fills in
+the parts that are generated from the code.
 """
 
 import posixpath
@@ -14,6 +15,8 @@ from sphinx import addnodes
 from sphinx.application import Sphinx
 from sphinx.environment import BuildEnvironment
 from sphinx.transforms import SphinxTransform
+
+from tests.support.pages import with_generated_parts
 
 INDEX = "docs/README"
 HEADING = re.compile(r"(?P<level>###?) (?P<text>.+)")
@@ -52,6 +55,10 @@ def add_navigation(app: Sphinx, docname: str, source: list[str]) -> None:
     source[0] += "\n".join(lines)
 
 
+def add_generated_parts(app: Sphinx, docname: str, source: list[str]) -> None:
+    source[0] = with_generated_parts(source[0])
+
+
 class SearchTopics(SphinxTransform):
     """Puts a page first in a search for one of its topics. Sphinx ignores how often a page uses a word."""
 
@@ -84,5 +91,6 @@ class RepositoryLinks(SphinxTransform):
 
 def setup(app: Sphinx) -> None:
     app.connect("source-read", add_navigation)
+    app.connect("source-read", add_generated_parts)
     app.add_transform(SearchTopics)
     app.add_transform(RepositoryLinks)

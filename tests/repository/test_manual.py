@@ -8,7 +8,7 @@ from kubus.actors.apiserver.resources.bootstrap.policy import default_roles_and_
 from kubus.api import features
 from kubus.runtime.release import VERSION
 from tests import releases
-from tests.support.pages import PAGES, ROOT
+from tests.support.pages import PAGES, ROOT, site_text
 
 DOCS = ROOT / "docs"
 INDEX = DOCS / "README.md"
@@ -39,13 +39,13 @@ def test_access_guide_lists_the_roles_that_kubus_adds():
 
 def test_links_lead_to_headings_and_reach_every_page():
     anchors = {
-        page: {re.sub(r"[^\w -]", "", text.lower()).replace(" ", "-") for text in HEADING.findall(page.read_text())}
+        page: {re.sub(r"[^\w -]", "", text.lower()).replace(" ", "-") for text in HEADING.findall(site_text(page))}
         for page in PAGES
     }
     links = [
         (page, (page.parent / path).resolve() if path else page, anchor)
         for page in PAGES
-        for path, anchor in LINK.findall(page.read_text())
+        for path, anchor in LINK.findall(site_text(page))
     ]
     assert [(page.name, anchor) for page, target, anchor in links if anchor and anchor not in anchors[target]] == []
     assert set(DOCS.rglob("*.md")) - {target for page, target, _ in links if target != page} == set()

@@ -27,7 +27,7 @@ from kubus.cli.root import kubus
 from kubus.cluster.client import method_calls
 from kubus.cluster.up.kubernetes_version import with_version
 from kubus.cluster.up.plan import load_cluster
-from tests.support.pages import PAGES, PART, ROOT, Example, all_examples, examples
+from tests.support.pages import PAGES, PART, ROOT, Example, all_examples, examples, site_text
 
 COMMAND = re.compile(r"^(?:.*(?:\$|&&) )?(kubus (?!=).*)$", re.M)
 IN_PROSE = re.compile(r"`(kubus [^`]+)`")
@@ -38,7 +38,7 @@ def commands(page: Path) -> list[str]:
     """Return the `kubus` commands in a page's examples and inline code."""
     texts = [each.text.replace("\\\n", "") for each in all_examples() if each.page == page.name]
     typed = [command for text in texts for command in COMMAND.findall(text)]
-    return typed + [" ".join(command.split()) for command in IN_PROSE.findall(PART.sub("", page.read_text()))]
+    return typed + [" ".join(command.split()) for command in IN_PROSE.findall(PART.sub("", site_text(page)))]
 
 
 def taken(words: list[str]) -> click.Context:
@@ -174,7 +174,7 @@ def test_machine_script_rejects_an_unknown_mode():
 
 
 def test_relative_links_lead_to_files():
-    links = [(page, target) for page in PAGES for target in re.findall(r"\]\(([\w./-]+)[#)]", page.read_text())]
+    links = [(page, target) for page in PAGES for target in re.findall(r"\]\(([\w./-]+)[#)]", site_text(page))]
     assert len(links) > len(PAGES)
     assert [f"{page.name}: {target}" for page, target in links if not (page.parent / target).exists()] == []
 

@@ -4,12 +4,11 @@ import re
 
 import pytest
 
+from tests.support.pages import site_text
 from tests.tools.reference import DOCS, pages
 
 
-@pytest.mark.parametrize(
-    "name", ["configuration.md", "commands.md", "methods.md", "feature-gates.md", "upstream-bugs.md"]
-)
+@pytest.mark.parametrize("name", ["configuration.md", "upstream-bugs.md"])
 def test_generated_page_is_up_to_date(name):
     assert (DOCS / name).read_text() == pages()[name], "regenerate it: python -m tests.tools.reference"
 
@@ -21,17 +20,17 @@ def test_every_key_of_the_config_is_explained():
 
 
 def test_every_method_is_explained():
-    rows = re.findall(r"^\| `\w+\.\w+` .*", pages()["methods.md"], re.MULTILINE)
+    rows = re.findall(r"^\| `\w+\.\w+` .*", site_text(DOCS / "methods.md"), re.MULTILINE)
     assert rows and [row for row in rows if row.endswith("|  |")] == []
 
 
 def test_options_have_their_choices_defaults_and_variables():
-    page = pages()["commands.md"]
+    page = site_text(DOCS / "commands.md")
     assert "\\|json]" in page and "[default: KILL]" in page and "KIND_CLUSTER_NAME" in page
 
 
 def test_every_record_in_the_types_of_a_method_is_defined():
-    sections = pages()["methods.md"].split("\n## ")[1:]
+    sections = site_text(DOCS / "methods.md").split("\n## ")[1:]
     assert "`KeyValue` | `key: bytes`" in "".join(sections)
     for section in sections:
         rows = [line.split(" | ") for line in section.splitlines() if line.startswith("| `")]

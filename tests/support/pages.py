@@ -1,6 +1,7 @@
 """Extracts the code examples from the documentation, so that tests run them without a copy."""
 
 import functools
+import pkgutil
 import re
 import shlex
 import textwrap
@@ -12,6 +13,18 @@ PAGES = [*sorted(ROOT.glob("*.md")), *sorted((ROOT / "docs").rglob("*.md")), ROO
 PART = re.compile(
     r"^#+ (?P<heading>.+)$|^```(?P<language>\w*)\n(?P<fenced>(?:.*\n)*?)```$|^(?P<indented>(?:(?:    .*)?\n)+)", re.M
 )
+GENERATED = re.compile(r"^<!-- generated: (?P<function>[\w.]+:\w+) -->$", re.M)
+
+
+def with_generated_parts(markdown: str) -> str:
+    """Replace each line `<!-- generated: MODULE:FUNCTION -->` with the Markdown that the function returns."""
+    return GENERATED.sub(lambda line: pkgutil.resolve_name(line["function"])(), markdown)
+
+
+@functools.cache
+def site_text(page: Path) -> str:
+    """Return the Markdown of a page as the site shows it."""
+    return with_generated_parts(page.read_text())
 
 
 class Example(NamedTuple):

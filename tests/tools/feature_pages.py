@@ -1,16 +1,10 @@
-"""Renders the tables of `kubus.api.features` as a reference page."""
+"""Renders the tables of `kubus.api.features` for the site's page of feature gates."""
 
 from collections import defaultdict
 
 from kubus.api.features import VERSIONS, tables
 
 REFERENCE = """\
-# Feature gates
-
-This page is generated from the tables in `kubus/api/features/`. It lists what the config keys `feature_gates` and
-`runtime_config` can [switch](../guides/versions.md#feature-gates-and-beta-apis), and the
-[gates that Kubus does not follow](#gates-that-kubus-does-not-follow).
-
 ## Gates
 
 Each cell has the gate's stage and default in one Kubernetes version. An empty cell means that the version does not have
@@ -42,7 +36,7 @@ def table(header: list[str], rows: list[list[str]]) -> str:
     return "\n".join([lines[0], "|---" * len(header) + "|", *lines[1:]])
 
 
-def reference_page() -> str:
+def gate_sections() -> str:
     def cell(gate: tables.Gate, version: str) -> str:
         if gate.stage(version) and gate.lacks_api(version):
             return "not supported"

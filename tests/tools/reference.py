@@ -1,8 +1,8 @@
-"""Generates the reference pages from the code. Run `python -m tests.tools.reference` to rewrite them.
+"""Generates the references from the code.
 
-The configuration page comes from the fields of `kubus.api.config` and their comments, the commands from click, and the
-bus methods from each role's messages. The upstream bugs come from
-`tests/judges/differential/intended.yaml`. `test_reference` fails if a page is out of date.
+The configuration page comes from the fields of `kubus.api.config` and their comments, and is committed. Run
+`python -m tests.tools.reference` to rewrite it. The site's build takes the commands from click, and the bus methods
+from each role's messages.
 """
 
 import inspect
@@ -27,7 +27,6 @@ from kubus.cluster.up.checks import ROLES
 from kubus.cluster.up.ranges import RANGES
 from tests.judges.differential import intended
 from tests.simulated.upstream_changes import ledger
-from tests.tools import feature_pages
 
 DOCS = Path(__file__).resolve().parents[2] / "docs" / "reference"
 
@@ -46,63 +45,6 @@ cluster does not allow a change, the error message explains what to do instead.
 
 Keys for durations end in `_s` (seconds) or `_ms`. Keys for sizes end in `_bytes` or `_mb`.
 [Input files](input-files.md) describes the YAML rules and the limits of the file.
-"""
-COMMANDS = """\
-# Commands
-
-This page lists every `kubus` command and option. `kubus COMMAND --help` describes one command.
-
-Except for `kubus kind`, every command that works on a cluster has the options `--name NAME` and `--data-dir DIRECTORY`,
-which [select the cluster](../guides/clusters.md#select-a-cluster). Without these options, a command uses
-`$KUBUS_DATA_DIR`, then `$KUBUS_NAME`, and then the default cluster. The default cluster is in `/var/lib/kubus` for
-root, and in `~/.local/share/kubus` for other users.
-
-These commands are aliases:
-
-- `kubus start` means `kubus up --detach`.
-- `kubus stop` means `kubus down`.
-- `kubus image load` means `kubus image import`.
-- `kubus --version` means `kubus version`.
-
-## Exit statuses
-
-| Status | Meaning |
-|---|---|
-{statuses}
-
-## Environment variables
-
-Some options can also be set with a variable, which the description of the option names.
-
-| Variable | Effect |
-|---|---|
-| `KUBUS_DATA_DIR`, `KUBUS_NAME` | Select the cluster. |
-| `KUBUS_IMAGE_CACHE` | The absolute path of the [image cache](../guides/registries.md#the-image-cache), or `off`. |
-| `KUBUS_DATA_HOME` | Replaces the parent directory of the default and [named clusters](../guides/clusters.md). |
-| `KUBUS_ALLOW_NO_CGROUPS` | With `1`, Pods may run [without limits](../guides/rootless.md#without-cgroups). |
-| `KUBUS_CPU_CORES` | Replaces the detected number of cores, which determines how many processes Kubus starts. |
-| `KUBUS_LOCK_TIMEOUT` | Sets how long an administrative command [waits](../guides/keys.md#concurrent-commands). |
-| `KUBUS_KIND_SETTINGS` | Adds Kubus' own settings to the clusters of [`kubus kind`](../guides/kind.md). |
-| `KUBUS_HIDE_KUBECONFIGS` | Sets whether tests [see kubeconfigs](../guides/existing-suites.md#change-the-default). |
-| `KUBUS_SUITE_DATA_DIR` | Tells `kubus kind` and the fixtures which cluster a suite runs on. `kubus run` sets it. |
-| `KUBUS_EXPLORE_REPLAY` | Replays one finding of an [exploration](exploration.md). |
-| `NO_COLOR` | Turns colours off. |
-"""
-METHODS = """\
-# Bus methods
-
-This page lists the methods that each Kubus component serves on the internal message bus. Call a method with the command
-`kubus call ACTOR METHOD '{"field": value}'`, or [from Python](../guides/bus-client.md). [Bus protocol](wire.md)
-specifies the wire format.
-
-A *unary* method returns one response. A *stream* returns a sequence of records, and a *bidirectional stream* also
-accepts records from the client. The types have Python's syntax. In JSON, a record is an object, and `bytes` is a string
-or `{"base64": "..."}`. A field with a default is optional.
-
-A *child* is a process that a [supervisor](../concepts/actors.md) runs. A *hold* keeps children paused or stopped. A
-*failpoint* is a named point in an actor's code at which a test can inject a fault. The parameter `lease_s` is the time
-limit of a fault or a hold, and is unrelated to Kubernetes' Leases. The
-[*roster*](../internals/state.md#the-roster) has the addresses and public keys of the control-plane nodes.
 """
 
 
@@ -198,7 +140,7 @@ def commands(command: click.Command, words: str, parent: click.Context | None = 
         takes = [param.metavar or (param.name or "").upper() for param in command.params if is_argument(param)]
         yield f"\n## {' '.join([words, *takes])}\n\n{about}\n"
         visible = [param for param in command.params if isinstance(param, click.Option) and not param.hidden]
-        is_described_once = "--data-dir" in {option.opts[0] for option in visible}  # see COMMANDS
+        is_described_once = "--data-dir" in {option.opts[0] for option in visible}  # at the top of the page
         omitted = ("--data-dir", "--name") if is_described_once else ()
         options = [option_row(option, context) for option in visible if option.opts[0] not in omitted]
         if options:
@@ -223,9 +165,10 @@ def option_row(option: click.Option, context: click.Context) -> str:
     return "| " + " | ".join(cell.replace("|", "\\|") for cell in cells) + " |"
 
 
-def status_rows() -> str:
-    statuses = re.findall(r"(\d+) ([^;.]+)", exits.EXIT_STATUS_HELP)
-    return "\n".join(f"| {status} | {meaning} |" for status, meaning in statuses)
+def command_sections() -> str:
+    rows = [f"| {status} | {meaning} |" for status, meaning in re.findall(r"(\d+) ([^;.]+)", exits.EXIT_STATUS_HELP)]
+    statuses = "\n".join(["## Exit statuses", "", "| Status | Meaning |", "|---|---|", *rows, ""])
+    return statuses + "".join(commands(kubus, "kubus"))
 
 
 def kind_of(request: type[Request]) -> str:
@@ -255,21 +198,21 @@ def method_rows(title: str, found: dict[str, type[Request]]) -> str:
     return "\n".join([f"\n## {title}\n", *rows, ""])
 
 
-def pages() -> dict[str, str]:
-    """Return the text of each generated page, by file name."""
+def method_sections() -> str:
     by_role = {f"{role}@NODE": method_calls.role_methods(role) for role in ROLES}
     answered = {
         "Control socket of every actor": method_calls.control_methods(),
         "Every actor that listens on TCP": method_calls.key_methods(),
         "Supervisor": method_calls.supervisor_methods(),
     }
-    tables = [method_rows(title, found) for title, found in (answered | by_role).items() if found]
+    return "".join(method_rows(title, found) for title, found in (answered | by_role).items() if found)
+
+
+def pages() -> dict[str, str]:
+    """Return the text of each committed page, by file name."""
     return {
         "configuration.md": CONFIGURATION + "".join(sections(config.ClusterConfig, "", {})),
-        "commands.md": COMMANDS.format(statuses=status_rows()) + "".join(commands(kubus, "kubus")),
-        "feature-gates.md": feature_pages.reference_page(),
         "missing-changes.md": ledger.reference_page(),
-        "methods.md": METHODS + "".join(tables),
         "upstream-bugs.md": intended.reference_page(),
     }
 

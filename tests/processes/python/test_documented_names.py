@@ -6,7 +6,7 @@ import re
 import textwrap
 
 import kubus
-from tests.support.pages import PAGES, PART, ROOT, examples
+from tests.support.pages import PAGES, PART, ROOT, examples, site_text
 
 REFERENCE = ROOT / "docs/reference/python-api.md"
 DOTTED_NAME = re.compile(r"(?<![\w./-])(?:kubus|bus(?=\.[A-Z]))(?:\.[A-Za-z_]\w*)+")
@@ -28,13 +28,13 @@ def is_exception(value: object) -> bool:
 
 
 def test_dotted_names_exist():
-    names = {name for page in PAGES for name in DOTTED_NAME.findall(page.read_text())}
+    names = {name for page in PAGES for name in DOTTED_NAME.findall(site_text(page))}
     assert {"kubus.connect", "bus.Overloaded"} <= names
     assert [name for name in names if name.split(".")[1] not in NOT_PYTHON and not exists(name)] == []
 
 
 def test_raised_exceptions_are_public_or_built_in():
-    names = {name for page in PAGES for name in RAISED.findall(page.read_text())}
+    names = {name for page in PAGES for name in RAISED.findall(site_text(page))}
     assert "Overloaded" in names
     assert [name for name in names if not is_exception(getattr(kubus, name, getattr(builtins, name, None)))] == []
 
