@@ -1,5 +1,13 @@
 """Makes text from clients, Pods and users' code safe for a terminal and for a line of a report."""
 
+import os
+import re
+from typing import IO
+
+DEFAULT_COLUMNS = 80  # of a terminal that does not report its size
+_WORD = re.compile(r"( *)((?:`[^`]+`|\S)+)")  # a quoted command counts as one word
+_MARGIN = re.compile(r" *(?:(?:[-*!|✓✗·]|\d+\.|\[[\d/]+\]) +)?")  # the indentation, with a bullet or a number
+
 
 def printable(text: str) -> str:
     """Escape line breaks, terminal controls, and the surrogates that JSON cannot encode."""
@@ -11,3 +19,39 @@ def printable(text: str) -> str:
 def printable_lines(text: str) -> str:
     """Like `printable`, but keep the line feeds and tabs."""
     return "\n".join("\t".join(map(printable, line.split("\t"))) for line in text.split("\n"))
+
+
+def terminal_columns(stream: IO[str] | None) -> int:
+    """Return the width of the terminal to which a stream writes, or 0 if it writes elsewhere."""
+    if stream is None or not stream.isatty():
+        return 0
+    return os.get_terminal_size(stream.fileno()).columns or DEFAULT_COLUMNS
+
+
+def wrap(text: str, columns: int) -> str:
+    """Break long lines between words, and indent the continuations like their line. With 0 columns, change nothing."""
+    return "\n".join(_wrap_line(line, columns) if 0 < columns < len(line) else line for line in text.split("\n"))
+
+
+def _wrap_line(line: str, columns: int) -> str:
+    margin = _MARGIN.match(line := line.expandtabs())[0]  # type: ignore[index]  # the pattern matches any line
+    indent = " " * min(len(margin), columns // 2)
+    rows = [margin]
+    for gap, word in _WORD.findall(line[len(margin) :]):
+        if len(rows[-1] + gap + word) <= columns or rows == [margin]:
+            rows[-1] += gap + word
+        else:
+            rows.append(word if len(indent + word) > columns >= len(word) else indent + word)
+    return "\n".join(_pad_to_edges(row, columns) for row in rows)
+
+
+def _pad_to_edges(row: str, columns: int) -> str:
+    """Make the terminal itself break a long command between words.
+
+    A line feed would be copied with the command, whose first half could then act on another cluster.
+    """
+    padded = ""
+    for gap, word in re.findall(r"( *)(\S+)", row):
+        room = -len(padded + gap) % columns
+        padded += gap + (" " * room if padded and room < len(word) <= columns else "") + word
+    return padded

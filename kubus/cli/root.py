@@ -5,10 +5,12 @@ Keep imports to a minimum here and at the top of command modules, so that `kubus
 
 import importlib
 import os
+import sys
 from pathlib import Path
 
 import click
 
+from kubus import progress
 from kubus.cli import ARGUMENTS_KEY, ROUTER_KEY
 from kubus.cli.overview import COMMAND_GROUPS, COMMANDS, DESCRIPTION, HELP_OPTIONS, OPTIONS, format_help
 from kubus.cluster import exits
@@ -86,5 +88,7 @@ def _print_version(ctx: click.Context, _: click.Parameter, is_requested: bool) -
 )
 @click.option("--version", is_flag=True, expose_value=False, callback=_print_version, help=OPTIONS["--version"])
 def kubus() -> None:
+    progress.enable(sys.stderr)
+    click.get_current_context().call_on_close(progress.disable)
     if os.environ.get("NO_COLOR"):  # https://no-color.org
         click.get_current_context().color = False

@@ -18,11 +18,11 @@ from kubus.runtime import release
 from kubus.runtime.names import InvalidNameError
 from kubus.runtime.printable import printable_lines
 from kubus.runtime.supervisor.datadir import ROOTLESS_DIR, DataDirError, default_data_dir, has_provider, lock_holder_pid
-from kubus.runtime.system.output_files import OwnFilePredicate, check_can_overwrite, write_output_file
 from kubus.runtime.system.user_namespace import is_rootless
 
 if TYPE_CHECKING:
     from kubus.api.config import ClusterConfig
+    from kubus.runtime.system.output_files import OwnFilePredicate
 
 
 NAME_KEY = "cluster_name"  # the parameter of --name, and the key of the selected name in click's `Context.meta`
@@ -204,6 +204,8 @@ def format_table(rows: Sequence[Sequence[str]], separator: str = "  ") -> list[s
 
 def check_output_path(output: Path | None, is_own: OwnFilePredicate) -> None:
     """Exit if writing `output` would overwrite a file that Kubus did not create. Call this before making any change."""
+    from kubus.runtime.system.output_files import check_can_overwrite
+
     if output is None:
         return
     try:
@@ -216,6 +218,8 @@ def check_output_path(output: Path | None, is_own: OwnFilePredicate) -> None:
 
 def print_or_write(text: str | bytes, output: Path | None, is_own: OwnFilePredicate, mode: int = 0o600) -> None:
     """Print `text`, or write it to `output`. An existing file is replaced only if `is_own` returns True for it."""
+    from kubus.runtime.system.output_files import write_output_file
+
     if output is None:
         click.echo(text, nl=False)
         return
