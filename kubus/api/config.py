@@ -478,8 +478,8 @@ class ClusterConfig(msgspec.Struct, forbid_unknown_fields=True, frozen=True):
     # Serve the [metrics](../guides/monitoring.md#metrics-of-the-other-components) of the scheduler, controller manager,
     # proxy and DNS server on their node's address. Defaults to true.
     component_metrics: bool | msgspec.UnsetType = msgspec.UNSET
-    # [Settings of image registries](../guides/registries.md), by host and optional port. The key "*" sets mirrors for
-    # all registries that are not listed.
+    # [Settings of image registries](../guides/images.md#registries), by host and optional port. The key "*" sets
+    # mirrors for all registries that are not listed.
     registries: dict[str, RegistryConfig] | msgspec.UnsetType = msgspec.UNSET
     # The proxy for image pulls. If not set, containerd inherits the proxy variables of `kubus up`.
     registry_proxy: RegistryProxyConfig | msgspec.UnsetType = msgspec.UNSET

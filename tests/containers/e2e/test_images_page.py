@@ -54,7 +54,8 @@ def assert_only_a_new_build_restarts_the_deployment(terminal: Terminal, rebuild:
 
 def test_documented_examples_work(real_cluster: Cluster, tmp_path):
     dockerfile, *first_round, rebuild, _helm, _tiltfile = examples("develop.md")  # tests/judges/apps runs the Tiltfile
-    move, reproducible = examples("images.md")
+    (move,) = examples("images.md", "Move an image to other machines")
+    (reproducible,) = examples("images.md", "Times, digests and the cache")
     site = folder_of(tmp_path / "site", dockerfile)
     terminal = Terminal(real_cluster, tmp_path)
     try:

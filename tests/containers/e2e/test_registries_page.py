@@ -1,4 +1,4 @@
-"""Nodes pull from real registries with each kind of setting in docs/guides/registries.md."""
+"""Nodes pull from real registries with each kind of setting in docs/guides/images.md."""
 
 import contextlib
 import json
