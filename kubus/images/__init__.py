@@ -18,6 +18,7 @@ mounts, runtime_mounts     parse and prepare `RUN --mount`
 build_secrets              reads and provides `--secret`
 cache                      stores the layers of RUN for later builds
 stale_builds               cleans up after killed builds
+watch                      waits for edits, for `--watch`
 image_commands             `kubus image import`, `list` and `remove`
 prune_plan, prune_command  `kubus image prune`: its decisions, and their execution
 workloads                  finds and restarts the workloads that run an earlier build

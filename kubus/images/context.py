@@ -17,7 +17,7 @@ from kubus.images.files import MAX_DEPTH, Entry
 from kubus.images.layers import XATTR_HEADER_PREFIX
 from kubus.images.sources import expand_wildcards, has_wildcards
 from kubus.node.images.tar_reader import normalize_member_path
-from kubus.path_checks import is_directory, is_symlink
+from kubus.path_checks import is_directory, is_regular_file, is_symlink
 from kubus.runtime.linux.files import get_xattr, list_xattrs
 from kubus.runtime.user_files.files import UserFileError, read_bytes
 
@@ -103,6 +103,12 @@ class BuildContext:
         if not real.is_relative_to(self.folder):
             raise BuildError(f'"/{path}" leads out of {self.folder}')
         return real.relative_to(self.folder).as_posix()
+
+    def may_include(self, path: str) -> bool:
+        """Return whether the ignore file leaves a path, or could leave something below it. The path need not exist."""
+        if path == "." or not self._ignored.matches(path):
+            return True
+        return not is_regular_file(self.folder / path) and self._ignored.may_match_under(path)
 
     def _follow_unless_excluded(self, path: str) -> str:
         target = self.resolve_links(path)

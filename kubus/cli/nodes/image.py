@@ -85,6 +85,7 @@ def command() -> None:
     help="Restart the workloads that run an earlier build of the image. By default, the command asks in a terminal, "
     "and otherwise only lists these workloads.",
 )
+@click.option("--watch", is_flag=True, help="Build again whenever a file changes, until you press Ctrl-C.")
 def build(
     folder: Path,
     name: str | None,
@@ -97,6 +98,7 @@ def build(
     no_cache: bool,
     output: Path | None,
     restart: bool | None,
+    watch: bool,
 ) -> None:
     """Build an image from FOLDER and import it into every node.
 
@@ -104,6 +106,10 @@ def build(
     directory without a Dockerfile becomes an image of its files. The command prints the image's name and ID.
     """
     name = image_name(name, tags)
+    if watch:
+        from kubus.cli.nodes.image_watch import build_after_each_edit
+
+        build_after_each_edit(folder, file, has_output=output is not None)
     logins = fetch_logins(folder, file, arguments, target) if is_rootless_data_dir(data_dir) else None
     join_cluster_namespaces(data_dir)
     from kubus.images import build_command

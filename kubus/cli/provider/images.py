@@ -72,6 +72,11 @@ def build_image(call: Invocation) -> int:
     from kubus.images.errors import BuildError
 
     call.values["name"] = image_name(call.values.get("name"), call.values.pop("tags", ()))
+    if call.values.get("watch"):
+        from kubus.cli.nodes.image_watch import build_after_each_edit
+
+        file = Path(call.values["file"]) if "file" in call.values else None
+        build_after_each_edit(Path(call.values["folder"]), file, has_output="output" in call.values)
     call.variables |= {name: os.environ[name] for name in call.values.get("arguments", ()) if name in os.environ}
     with exit_on_error(BuildError, OSError):
         _select_context(call)
