@@ -134,10 +134,12 @@ class NodeKubelet:
         record = shared.sandbox_check_record
         self._sandbox_check = SandboxCheck(driver, self.pleg, self._owner, record, shared.log) if record else None
         has_builtin_cni = self._is_simulated or shared.cluster.network.has_builtin_cni
+        assigns_addresses = self._is_simulated or (has_builtin_cni and not shared.config.containerd_socket)
         self._network = NodeNetwork(
             name, self._set_up_network, lambda: self.registration.node, lambda: self.pleg.reachable,
             self._on_network_changed, shared.log,
             None if has_builtin_cni else self._runtime.network_plugin_fault,
+            shared.cluster.network.pod_cidrs if assigns_addresses else (),
         )  # fmt: skip
         self.writer = StatusWriter(shared.api, shared.status_writes, shared.log, self.record_pod_event)
         deps = self.dependencies = self._worker_dependencies()
@@ -317,6 +319,7 @@ class NodeKubelet:
             journal=self._journal,
             counts=counts,
             isolation=shared.isolation,
+            is_foreign_address=self._network.is_foreign,
             spawn=shared.spawn,
             turns=shared.turns,
             sync_queue=shared.sync_queue,

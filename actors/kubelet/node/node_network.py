@@ -6,6 +6,7 @@ is retried in both cases, because a single call can time out while the runtime s
 
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence
+from ipaddress import IPv4Network, IPv6Network, ip_address, ip_network
 from typing import TYPE_CHECKING
 
 from kubus.api.objects.nodes import pod_cidrs
@@ -33,12 +34,16 @@ class NodeNetwork:
         changed: Callable[[], None],
         log: FilteringBoundLogger,
         plugin_fault: Callable[[], Awaitable[str]] | None = None,
+        cluster_cidrs: Sequence[str] = (),
     ):
-        """`is_reachable` checks the container runtime. `changed` is called when the Pod network's error changes.
+        """`is_reachable` checks the container runtime. `changed` is called when the network's error or ranges change.
 
-        If a user's CNI plugin provides the network, `plugin_fault` returns why that is not ready.
+        If a user's CNI plugin provides the network, `plugin_fault` returns why that is not ready. `cluster_cidrs` are
+        the ranges from which nodes get their podCIDRs, or empty if the kubelet does not assign the Pods' addresses.
         """
         self._plugin_fault = plugin_fault
+        self._cluster_ranges = [ip_network(cidr) for cidr in cluster_cidrs]
+        self._own_ranges: list[IPv4Network | IPv6Network] = []  # kept while the runtime is unreachable
         self.fault = WAITING_FOR_POD_CIDR_MESSAGE  # why the network is not ready; empty when it is
         self.failures = 0  # consecutive attempts that the runtime or the kernel has rejected
         self._name, self._ensure_network, self._node = name, make, node
@@ -49,6 +54,13 @@ class NodeNetwork:
     def schedule_check(self) -> None:
         """Schedule a network check after the Node or the runtime has changed."""
         self._due.set()
+
+    def is_foreign(self, ip: str) -> bool:
+        """Return whether a Pod address is routed to another node, as after a restore has changed the podCIDRs."""
+        address = ip_address(ip)
+        if not self._own_ranges or any(address in network for network in self._own_ranges):
+            return False
+        return any(address in network for network in self._cluster_ranges)
 
     async def run(self) -> None:
         """Set up the network whenever the podCIDRs change or the runtime reconnects, until cancelled."""
@@ -75,7 +87,10 @@ class NodeNetwork:
             else:
                 self._configured_cidrs = cidrs
                 backoff.reset()
+                former_ranges, self._own_ranges = self._own_ranges, [ip_network(cidr) for cidr in cidrs]
                 self._set_network_error(fault)
+                if former_ranges and former_ranges != self._own_ranges:
+                    self._on_change()
 
     async def run_repair_loop(self, repair: Callable[[Sequence[str]], Awaitable[bool]]) -> None:
         """Periodically restore network rules that other programs have deleted, or check the user's CNI plugin."""

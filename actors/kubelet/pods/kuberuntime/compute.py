@@ -7,7 +7,7 @@ probe or a container exit. Deleted and finished Pods are terminated by `pod_work
 The rules follow the Kubernetes Pod lifecycle documentation, KEP-753 (sidecars) and KEP-277 (ephemeral containers).
 """
 
-from collections.abc import Collection, Mapping
+from collections.abc import Callable, Collection, Mapping
 from typing import TYPE_CHECKING
 
 from msgspec import Struct, field
@@ -95,13 +95,15 @@ def compute_pod_actions(
     backoff: Backoff,
     now_s: float,
     stopped_for_resize: Collection[str] = (),
+    is_foreign_address: Callable[[str], bool] = lambda _: False,
 ) -> PodActions:
     """Return the actions that move the Pod toward its spec. Does not modify `backoff`.
 
-    The containers with the IDs in `stopped_for_resize` restart whatever their exit codes are.
+    The containers with the IDs in `stopped_for_resize` restart whatever their exit codes are. A sandbox whose
+    address belongs to another node is replaced, because nothing reaches it, and another Pod may have that address.
     """
     planner = _ActionPlanner(pod, runtime, healths, stopped_for_resize)
-    if planner.needs_new_sandbox():
+    if planner.needs_new_sandbox(is_foreign_address):
         actions = planner.plan_for_new_sandbox()
     else:
         actions = planner.plan_for_existing_sandbox()
@@ -124,7 +126,7 @@ class _ActionPlanner:
 
     # -- the sandbox
 
-    def needs_new_sandbox(self) -> bool:
+    def needs_new_sandbox(self, is_foreign_address: Callable[[str], bool]) -> bool:
         sandbox = self.runtime.sandbox
         if sandbox is None or not sandbox.sandbox.ready:
             return True
@@ -132,7 +134,7 @@ class _ActionPlanner:
             return True
         if sandbox.host_network != pods.is_host_network(self.pod):
             return True
-        return not sandbox.ips and not sandbox.host_network
+        return not sandbox.host_network and (not sandbox.ips or any(map(is_foreign_address, sandbox.ips)))
 
     def plan_for_new_sandbox(self) -> PodActions:
         """Return the actions for a new sandbox. Init containers run again, but completed containers do not."""

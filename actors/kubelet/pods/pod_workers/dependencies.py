@@ -55,6 +55,7 @@ class WorkerDependencies:
     journal: PodJournal
     counts: NodeCounters
     isolation: NetworkIsolation | None  # None on simulated nodes
+    is_foreign_address: Callable[[str], bool]  # returns whether a Pod address belongs to another node
     spawn: Callable[[Coroutine[Any, Any, Any], str], asyncio.Task[Any]]
     turns: TaskThrottle
     sync_queue: SyncQueue | None  # None on real nodes, which must start Pods even without an API server

@@ -300,7 +300,9 @@ class PodWorker:
             runtime = self._deps.pleg.pod(self.uid)
         healths = self._deps.prober.health_by_container(self.uid)
         stopped_for_resize = self._resizer.stopped_ids if self._resizer is not None else ()
-        actions = compute_pod_actions(self.pod, runtime, healths, self._deps.backoff, now_s, stopped_for_resize)
+        actions = compute_pod_actions(
+            self.pod, runtime, healths, self._deps.backoff, now_s, stopped_for_resize, self._deps.is_foreign_address
+        )
         has_stopped = actions.finished or (runtime.containers and not runtime.running_containers())
         if has_stopped and any(map(self._deps.files.was_interrupted, final_exits(self.pod, runtime))):
             self.terminate(INTERRUPTED)  # an exit code after SIGTERM does not say whether the work was done

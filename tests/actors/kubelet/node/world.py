@@ -48,6 +48,7 @@ class World:
         self.clock = VirtualClock(asyncio.get_running_loop())
         self.api = RecordingApiServer(self.clock)
         self.driver = PersistentDriver(0.05, self.clock)
+        self.pod_cidr = "10.0.0.0/24"  # for the next Node that registers
         self.failures: list[BaseException] = []
         self.worker_faults = 0  # the number of worker errors that the test expects
         self.node: NodeKubelet | None = None
@@ -169,7 +170,7 @@ class World:
         while True:
             change = await changes.get()
             if change.old is None:
-                self.api.edit("nodes", change.new["metadata"]["name"], {"spec": {"podCIDR": "10.0.0.0/24"}})
+                self.api.edit("nodes", change.new["metadata"]["name"], {"spec": {"podCIDR": self.pod_cidr}})
 
 
 def kill_sandbox(world: World) -> None:
