@@ -198,8 +198,8 @@ class KubeletActor(Actor):
         pods = sum(len(kubelet.pods) for kubelet in kubelets.values())
         return {"nodes": len(kubelets), "pods": pods, "runtime": "simulated"} | faults
 
-    def runtime_drivers(self) -> list[RuntimeDriver]:
-        return [kubelet.driver for kubelet in self._kubelets.values()]
+    def runtime_drivers(self) -> dict[str, RuntimeDriver]:
+        return {node: kubelet.driver for node, kubelet in self._kubelets.items()}
 
     # -- parts ------------------------------------------------------------------------------------------------------
 

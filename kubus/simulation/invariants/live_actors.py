@@ -76,7 +76,7 @@ class LiveInvariants:
         """Identify a Pod by its name, as a StatefulSet does. Simulated containers end with their kubelet."""
         containers = [
             f"{container.pod_namespace}/{container.pod_name}/{container.name}"
-            for driver in actor.runtime_drivers()
+            for driver in actor.runtime_drivers().values()
             if isinstance(driver, SimulatedDriver)
             for container in driver.running_containers()
         ]

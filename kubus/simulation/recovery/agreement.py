@@ -28,6 +28,7 @@ RESOURCES = ("pods", "configmaps")
 CLIENTS_HOST = "<watchers>"  # not a valid node name
 
 Problem = tuple[str, str]  # the invariant, and the detail
+Placement = tuple[str, str]  # a Pod's UID and a node; a restore can undo a binding, so the UID can be on two nodes
 
 
 class PlainWatcher:
@@ -77,7 +78,7 @@ class Agreement:
         self._api = api
         self._watchers: dict[str, PlainWatcher] = {}
         self._watching: list[asyncio.Task[None]] = []
-        self._containers: dict[str, str] = {}  # the IDs of those that must keep running, by the UID of their Pod
+        self._containers: dict[Placement, str] = {}  # the IDs of those that must keep running
         self._deleted: set[str] = set()  # the UIDs of the Pods whose containers a deletion may have stopped
         cluster.observe(self._on_change)
 
@@ -93,11 +94,12 @@ class Agreement:
 
     def note_running_containers(self) -> None:
         """A Pod that is active on the same node after the next disaster must keep its container."""
-        self._containers = {uid: found for uid, found in self._running_containers().items() if uid not in self._deleted}
+        running = self._running_containers().items()
+        self._containers = {(uid, node): found for (uid, node), found in running if uid not in self._deleted}
 
     def note_restored_pods(self) -> None:
-        bound = {pod["metadata"]["uid"] for pod in self._stored("pods").values() if node_of(pod) and is_active(pod)}
-        self._containers = {uid: found for uid, found in self._containers.items() if uid in bound}
+        bound = {_placement_of(pod) for pod in self._stored("pods").values() if is_active(pod)}
+        self._containers = {placement: found for placement, found in self._containers.items() if placement in bound}
 
     def problems(self, healthy_nodes: Collection[str]) -> Iterator[Problem]:
         """Yield the differences, causes before their effects. Only the API servers of `healthy_nodes` count."""
@@ -121,21 +123,21 @@ class Agreement:
     def _compare_containers(self) -> Iterator[Problem]:
         running = self._running_containers()
         for key, pod in self._stored("pods").items():
-            uid = pod["metadata"]["uid"]
-            container = running.pop(uid, "")
+            placement = uid, _ = _placement_of(pod)
+            container = running.pop(placement, "")
             if bool(container) != (phase_of(pod) == "Running"):
                 state = "runs" if container else "does not run"
                 yield "status-agrees", f"Pod {key} is {phase_of(pod)}, but its container {state}"
-            elif container and uid not in self._deleted and self._containers.get(uid, container) != container:
+            elif container and uid not in self._deleted and self._containers.get(placement, container) != container:
                 yield "pod-keeps-running", f"Pod {key} was restarted"
-        yield from (("status-agrees", f"a container runs for the missing Pod {uid}") for uid in running)
+        yield from (("status-agrees", f"{node} runs the Pod {uid}, which it does not have") for uid, node in running)
 
-    def _running_containers(self) -> dict[str, str]:
+    def _running_containers(self) -> dict[Placement, str]:
         return {
-            container.pod_uid: container.id
+            (container.pod_uid, node): container.id
             for actor in self._cluster.actors.values()
             if isinstance(actor, KubeletActor) and actor.state == "serving"
-            for driver in actor.runtime_drivers()
+            for node, driver in actor.runtime_drivers().items()
             if isinstance(driver, SimulatedDriver)
             for container in driver.running_containers()
         }
@@ -147,6 +149,10 @@ class Agreement:
     def _on_change(self, change: Change) -> None:
         if change.key.startswith("/registry/pods/") and change.old and not (change.new and is_active(change.new)):
             self._deleted.add(change.old["metadata"]["uid"])
+
+
+def _placement_of(pod: Object) -> Placement:
+    return pod["metadata"]["uid"], node_of(pod)
 
 
 def _versions_of(objects: Mapping[str, Object]) -> dict[str, str]:
