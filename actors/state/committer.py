@@ -38,6 +38,7 @@ from kubus.bus.record import Record
 from kubus.runtime import failpoint
 from kubus.runtime.actor import CannotServe
 from kubus.runtime.clock import Clock
+from kubus.runtime.problems import set_problem
 
 ReplyBuilder = Callable[[CommandOutcome], Record]
 
@@ -339,6 +340,7 @@ class Committer:
         """Check periodically whether a full disk has free space again, and resume writes if it has."""
         while True:
             await next_period(DISK_SPACE_POLL_S)
+            set_problem("cannot record the length of the log", self.storage.high_water_mark_error)
             if self.alarm is None:
                 continue
             if (blocked := self._blocked) is not None:

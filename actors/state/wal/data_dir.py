@@ -103,6 +103,10 @@ class Storage:
                 damage_marker.write_damage_marker(self.disk)
         self._mark.update(self.log.frame_count)
 
+    @property
+    def high_water_mark_error(self) -> str:
+        return self._mark.error if self._mark else ""
+
     def recover(self) -> RecoveredState:
         """Load the snapshot and apply every later entry that is known to be committed."""
         replay = self._begin_log_replay()

@@ -8,7 +8,6 @@ The mark is only ever behind the log, so it needs no sync. If it is lost or outd
 intact member is never taken for one.
 """
 
-import contextlib
 import math
 import os
 from pathlib import Path
@@ -29,6 +28,7 @@ class HighWaterMark:
     def __init__(self, path: Path, birth: str) -> None:
         self._path, self._birth = path, birth
         self._updated_s = -math.inf
+        self.error = ""  # why the last update failed
 
     def exceeds(self, frames: int) -> bool:
         try:
@@ -43,10 +43,14 @@ class HighWaterMark:
 
     def update(self, frames: int) -> None:
         self._updated_s = environment.monotonic()
-        with contextlib.suppress(OSError):  # the log has the write, so this must not fail it
+        try:
             self._path.parent.mkdir(exist_ok=True)
             descriptor = os.open(self._path, os.O_WRONLY | os.O_CREAT | os.O_NOFOLLOW | os.O_CLOEXEC, 0o600)
             try:
                 os.write(descriptor, f"{self._birth} {frames}".ljust(FILE_BYTES).encode())
             finally:
                 os.close(descriptor)
+        except OSError as error:  # the log has the write, so this must not fail it
+            self.error = str(error)
+        else:
+            self.error = ""
