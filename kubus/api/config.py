@@ -499,7 +499,7 @@ class ClusterConfig(msgspec.Struct, forbid_unknown_fields=True, frozen=True):
     # Beta APIs to serve, such as resource.k8s.io/v1beta2: true.
     runtime_config: dict[str, bool] | msgspec.UnsetType = msgspec.UNSET
     # Give each node its own file tree for hostPath and local volumes. If not set, these volumes use the machine's
-    # files, except in a [temporary cluster](../concepts/runtimes.md#temporary-clusters).
+    # files, except in a [temporary cluster](../concepts.md#temporary-clusters).
     private_host_paths: bool | msgspec.UnsetType = msgspec.UNSET
     # Show the actors as mirror Pods in kube-system. If not set, false.
     mirror_pods: bool | msgspec.UnsetType = msgspec.UNSET

@@ -107,6 +107,7 @@ not_run:
   '^keys.md[^\n]*\nInternal error': It is a message.
   '^monitoring.md#API server health checks': It is output. Today's has the same lines, among those of further checks.
   '\n# actors/sites.py': It is an excerpt from examples/sites.py, which runs.
+  '^README.md#Kill actors[^\n]*\ndef ': It is an excerpt from examples/control_plane/fault_tests.py, which runs.
   '^storage.md#Backup and moving': It needs three machines, and has no command of Kubus.
   '^quick-start.md#Install Kubus': It installs with the distribution's Python. Today's form names python3.14.
   '^ci.md#(Keep images|Replace helm)': Today's form, which runs, differs only in the releases of GitHub's actions.

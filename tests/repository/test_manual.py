@@ -24,7 +24,7 @@ def test_each_limitation_names_its_tests_or_why_it_has_none():
     assert sorted(topics) == sorted([*coverage["tested"], *coverage["untested"]]), (
         "see tests/simulated/limitations/coverage.yaml"
     )
-    tests = [test.split("::") for tests in coverage["tested"].values() for test in tests]
+    tests = [test.split("::") for tests in (coverage["tested"] | coverage["elsewhere"]).values() for test in tests]
     assert [name for path, name in tests if f"def {name}(" not in (ROOT / "tests" / path).read_text()] == []
 
 

@@ -157,8 +157,8 @@ def test_documented_extras_environments_and_paths_exist():
 
 @pytest.mark.processes
 def test_machine_script_finds_the_readme_commands_or_fails(tmp_path: Path):
-    blocks = [*examples("README.md", "Start"), *examples("README.md", "Test")]
-    expected = "\n".join(blocks).replace("\\\n", "")
+    (as_user, as_root, _), (_, test) = examples("README.md", "Start"), examples("README.md", "Test")
+    expected = "\n".join([as_root, as_user, test]).replace("\\\n", "")
     assert subprocess.check_output([ROOT / ".ci/machine", "print"], text=True).strip() == expected
     shutil.copytree(ROOT / ".ci", tmp_path / ".ci")
     for phrase in ("## Start", " -m venv ~", "## Test"):

@@ -2,19 +2,17 @@
 
 import re
 
-import pytest
-
 from tests.support.pages import site_text
-from tests.tools.reference import DOCS, pages
+from tests.tools.reference import DOCS, configuration_page
 
 
-@pytest.mark.parametrize("name", ["configuration.md", "upstream-bugs.md"])
-def test_generated_page_is_up_to_date(name):
-    assert (DOCS / name).read_text() == pages()[name], "regenerate it: python -m tests.tools.reference"
+def test_the_configuration_page_is_up_to_date():
+    page = (DOCS / "configuration.md").read_text()
+    assert page == configuration_page(), "regenerate it: python -m tests.tools.reference"
 
 
 def test_every_key_of_the_config_is_explained():
-    rows = [line.strip("| ").split(" | ") for line in pages()["configuration.md"].splitlines() if line[:3] == "| `"]
+    rows = [line.strip("| ").split(" | ") for line in configuration_page().splitlines() if line[:3] == "| `"]
     assert len(rows) > 100
     assert [row[0] for row in rows if len(row) < 4] == []
 

@@ -91,8 +91,8 @@ def test_the_menu_follows_the_index_and_each_page_fits_a_phone(phone: Page, site
             too_wide.append(address)
     assert too_wide == []
     open_menu(phone)
-    phone.locator(".sidebar-tree").get_by_role("link", name="Glossary").click()
-    phone.wait_for_url("**/glossary.html")
+    phone.locator(".sidebar-tree").get_by_role("link", name="Concepts").click()
+    phone.wait_for_url("**/concepts.html")
 
 
 @pytest.mark.real

@@ -1,19 +1,18 @@
-"""Writes the gate's results into the page on agreement with Kubernetes: python -m tests.tools.agreement
+"""Writes the gate's results of the comparisons with Kubernetes into a data file: python -m tests.tools.agreement
 
-Run it in the checkout after the gate. No test compares the page with the record, which is not in Git.
+Run it in the checkout after the gate. No test compares the file with the record, which is not in Git.
 """
 
-import re
+import csv
 from collections.abc import Mapping
 
 from tests.judges.differential.api.comparison import EXPRESSIONS, MIN_LIBRARY_CASES, REQUESTS, SCHEMAS
-from tests.support.pages import ROOT
 from tests.tools.gate import record
 from tests.tools.gate.unit import Unit
 from tests.tools.gate.units import DECLARED
+from tests.tools.site_tables import RESULTS
 
-PAGE = ROOT / "docs/reference/kubernetes-agreement.md"
-SECTION = re.compile(r"(?<=<!-- generated -->\n).*?(?=\n## )", re.S)
+HEADER = ["Unit", "Input", "Result", "Commit", "Machine"]
 # The input of each unit that compares Kubus with Kubernetes. `{}` is a number of seeds.
 INPUTS = {
     "api": f"At least {REQUESTS:,} requests",
@@ -26,29 +25,25 @@ INPUTS = {
 }
 
 
-def row(unit: Unit, result: record.Result) -> str:
+def row(unit: Unit, result: record.Result | None) -> list[str]:
     size = INPUTS[unit.name].format(*(seeds.count for seeds in unit.seeds))
     size += f", from seed {' and '.join(str(seeds.first) for seeds in unit.seeds)}" if unit.seeds else ""
+    if result is None:
+        return [f"`{unit.name}`", size, "No recorded run", "", ""]
     counts = "".join(f"; {kind}: {count:,}" for kind, count in result.excuses.items())
     counts += f"; earlier runs that failed: {len(result.earlier_failures)}" if result.earlier_failures else ""
-    return f"| `{unit.name}` | {size} | {result.outcome.capitalize()}{counts} | {result.commit} |\n"
+    return [f"`{unit.name}`", size, result.outcome.capitalize() + counts, result.commit, result.machine]
 
 
-def render(page: str, results: Mapping[str, record.Result]) -> str:
-    """Return the page with the last result of each comparison."""
-    units = [unit for unit in DECLARED if unit.name in INPUTS]
-    recorded = [unit for unit in units if unit.name in results]
-    text = "\n| Unit | Input | Result | Commit |\n|---|---|---|---|\n"
-    text += "".join(row(unit, results[unit.name]) for unit in recorded)
-    text += f"\nThe units ran on {' and on '.join(sorted({results[unit.name].machine for unit in recorded}))}.\n"
-    if missing := [f"`{unit.name}`" for unit in units if unit.name not in results]:
-        text += f"\nThese units have no recorded run: {', '.join(missing)}.\n"
-    before, after = SECTION.split(page)
-    return before + text + after
+def rows(results: Mapping[str, record.Result]) -> list[list[str]]:
+    """Return the last result of each comparison."""
+    return [row(unit, results.get(unit.name)) for unit in DECLARED if unit.name in INPUTS]
 
 
 def main() -> None:
-    PAGE.write_text(render(PAGE.read_text(), record.load()))
+    found = rows(record.load())
+    with (RESULTS / "agreement.csv").open("w", newline="") as file:
+        csv.writer(file, lineterminator="\n").writerows([HEADER, *found])
 
 
 if __name__ == "__main__":

@@ -3,6 +3,7 @@
 from collections import defaultdict
 
 from kubus.api.features import VERSIONS, tables
+from tests.tools.site_tables import table
 
 REFERENCE = """\
 ## Gates
@@ -29,11 +30,6 @@ You cannot switch them off:
 
 {early}
 """
-
-
-def table(header: list[str], rows: list[list[str]]) -> str:
-    lines = [f"| {' | '.join(cells)} |" for cells in (header, *rows)]
-    return "\n".join([lines[0], "|---" * len(header) + "|", *lines[1:]])
 
 
 def gate_sections() -> str:

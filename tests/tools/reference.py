@@ -25,8 +25,6 @@ from kubus.cluster import exits
 from kubus.cluster.client import method_calls, record_json
 from kubus.cluster.up.checks import ROLES
 from kubus.cluster.up.ranges import RANGES
-from tests.judges.differential import intended
-from tests.simulated.upstream_changes import ledger
 
 DOCS = Path(__file__).resolve().parents[2] / "docs" / "reference"
 
@@ -208,15 +206,9 @@ def method_sections() -> str:
     return "".join(method_rows(title, found) for title, found in (answered | by_role).items() if found)
 
 
-def pages() -> dict[str, str]:
-    """Return the text of each committed page, by file name."""
-    return {
-        "configuration.md": CONFIGURATION + "".join(sections(config.ClusterConfig, "", {})),
-        "missing-changes.md": ledger.reference_page(),
-        "upstream-bugs.md": intended.reference_page(),
-    }
+def configuration_page() -> str:
+    return CONFIGURATION + "".join(sections(config.ClusterConfig, "", {}))
 
 
 if __name__ == "__main__":
-    for name, text in pages().items():
-        (DOCS / name).write_text(text)
+    (DOCS / "configuration.md").write_text(configuration_page())

@@ -1,6 +1,6 @@
 """The fields and annotations that have an effect in Kubernetes but not in Kubus, and the API warnings about them.
 
-The limitations page has the same list. For each resource, the table is compiled to a tree of field names, so that
+The manual's site shows the same list. For each resource, the table is compiled to a tree of field names, so that
 only the few parts of an object that could contain such a field are visited.
 """
 

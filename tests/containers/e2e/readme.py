@@ -11,9 +11,8 @@ from tests.support.pages import examples
 from tests.support.polling import eventually
 from tests.support.terminal import Terminal
 
-# processes/python/test_control_plane_example.py runs the quoted test, and `.ci/machine` the start without root.
-# test_run.py runs the two lines for existing suites.
-RUN_ELSEWHERE = ("def test_", "python3.14 -m venv ~", "kubus run")
+# `.ci/machine` runs the start without root, and test_run.py the two lines for existing suites.
+RUN_ELSEWHERE = ("python3.14 -m venv ~", "kubus run")
 README_BLOCKS = [block.replace("\\\n", "") for block in examples("README.md") if not block.startswith(RUN_ELSEWHERE)]
 BLOCKS = [*README_BLOCKS, *examples("tour.md")]
 FILE_NAME = re.compile(r"# (\w+\.\w+)\n")

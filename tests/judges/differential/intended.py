@@ -10,13 +10,6 @@ import yaml
 
 Suite = Literal["api", "scenarios", "node"]
 
-INTRODUCTION = """\
-# Upstream bugs
-
-Kubus does not reproduce the following bugs of Kubernetes, and the [comparisons](kubernetes-agreement.md) ignore these
-intended differences. This page is generated from `tests/judges/differential/intended.yaml`.
-"""
-
 
 class Difference(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     """One entry of the list. The comment at the top of `intended.yaml` describes the fields."""
@@ -43,6 +36,6 @@ def match(suite: Suite, description: str) -> Difference | None:
     return None
 
 
-def reference_page() -> str:
+def site_table() -> str:
     rows = [f"| {each.summary} | {each.evidence} |" for each in load()]
-    return "\n".join([INTRODUCTION, "| Behavior of Kubus | Evidence of the bug |", "|---|---|", *rows, ""])
+    return "\n".join(["| Behavior of Kubus | Evidence of the bug |", "|---|---|", *rows, ""])

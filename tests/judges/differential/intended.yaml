@@ -1,5 +1,4 @@
 # The reviewed list of intended differences between Kubus and the reference, at the same Kubernetes version.
-# After a change, run `python -m tests.tools.reference` to regenerate docs/reference/upstream-bugs.md.
 # If Kubernetes rejects a request that operators send in production, Kubus rejects it too, even if that is an upstream bug.
 #
 #   id        a unique name, by which a test can refer to the entry

@@ -12,7 +12,7 @@ import pytest
 
 from tests.support import installed
 from tests.support.ordinary_user import become
-from tests.support.pages import ROOT, examples
+from tests.support.pages import ROOT
 from tests.support.real_tier import need_real
 
 pytestmark = [pytest.mark.processes, pytest.mark.timeout(600)]
@@ -50,7 +50,7 @@ def run_example(*options, nodes="simulated", programs=None):
     """Return the output of pytest in a copy of the example. An ordinary user runs it, except on real nodes."""
     programs, home = programs or installed.bin_directory(), installed.temporary_directory()
     shutil.copytree(EXAMPLE, home / "examples/control_plane")
-    shutil.copy(ROOT / "setup.cfg", home)  # as in the README, which runs it in a clone
+    shutil.copy(ROOT / "setup.cfg", home)  # users run it in a clone
     environment, drop_root = {"HOME": str(home), "PATH": installed.search_path()}, None
     if nodes == "real":
         environment["CNI_PATH"] = os.environ.get("CNI_PATH", "")
@@ -93,8 +93,3 @@ def test_each_fails_with_a_planted_bug(name):
 def test_the_planted_bugs_fit_the_source():
     edits = {edit for edits, _ in BUGS.values() for edit in edits}
     assert [old for file, old, _ in edits if (ROOT / "kubus" / file).read_text().count(old) != 1] == []
-
-
-def test_the_readme_shows_one_of_them():
-    shown = examples("README.md", "Kill actors in a chaos test")[0]
-    assert shown in (EXAMPLE / "fault_tests.py").read_text()

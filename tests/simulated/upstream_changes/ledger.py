@@ -1,4 +1,4 @@
-"""Reads the ledger of Kubernetes' changes, and renders the missing ones as a reference page.
+"""Reads the ledger of Kubernetes' changes, and renders the missing ones for the manual's site.
 
 `ledger/` has a file for each version, with a row for each release note in kubernetes/sig-release about the API server,
 the controller manager, the scheduler, the kubelet or kube-proxy. Notes about Windows, cloud providers, kubectl,
@@ -23,19 +23,6 @@ HEADINGS = {
     "metrics": "Metrics and component settings",
     "optional": "Off by default, or in effect only if configured",
 }
-PAGE = """\
-# Missing Kubernetes changes
-
-This page lists the changes in the release notes of Kubernetes {versions} that Kubus lacks. It is generated from the
-ledger in `tests/simulated/upstream_changes/ledger/`. The ledger is model-labelled, and names a test for each
-implemented change.
-
-The column *Change* says what changed in Kubernetes. Numbers refer to pull requests of
-[kubernetes/kubernetes](https://github.com/kubernetes/kubernetes/pulls).
-
-| Version | Implemented | Not applicable | Missing |
-|---|---|---|---|
-"""
 
 
 class Row(NamedTuple):
@@ -56,16 +43,16 @@ def read_rows() -> list[Row]:
     ]
 
 
-def reference_page() -> str:
+def site_tables() -> str:
     rows = read_rows()
     versions = list(dict.fromkeys(row.version for row in rows))
-    text = PAGE.format(versions=f"{versions[-1]} to {versions[0]}")
+    text = "| Version | Implemented | Not applicable | Missing |\n|---|---|---|---|\n"
     for version in versions:
         statuses = [row.status for row in rows if row.version == version]
         counts = [str(statuses.count(status)) for status in (IMPLEMENTED, NOT_APPLICABLE, MISSING)]
         text += f"| {version} | {' | '.join(counts)} |\n"
     for detail, heading in HEADINGS.items():
         if missing := [row for row in rows if (row.status, row.detail) == (MISSING, detail)]:
-            text += f"\n## {heading}\n\n| Version | Number | Change |\n|---|---|---|\n"
+            text += f"\n### {heading}\n\n| Version | Number | Change in Kubernetes |\n|---|---|---|\n"
             text += "".join(f"| {row.version} | {row.number} | {row.summary} |\n" for row in missing)
     return text

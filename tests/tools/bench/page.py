@@ -1,4 +1,4 @@
-"""Renders the benchmarks page and the other pages' figures from the results file: python -m tests.tools.bench.page
+"""Renders the benchmarks page and the README's figures from the results file: python -m tests.tools.bench.page
 
 In the templates, `{PART.FIGURE UNIT}` is a median, `{PART.FIGURE / PART.FIGURE}` is a ratio of medians, and `{NAME}` is
 a fact about the run or a generated table. Their prose must hold whatever the figures are.
@@ -15,8 +15,7 @@ from tests.tools.bench.results import Run
 
 TEMPLATES = Path(__file__).parent / "templates"
 PAGE = ROOT / "docs/reference/benchmarks.md"
-# The templates of single sections. Each replaces the section that has its heading.
-SECTIONS = {ROOT / "README.md": "headlines.md", ROOT / "docs/getting-started/comparison.md": "comparison.md"}
+README = ROOT / "README.md"
 OPTIONAL_SIDES = ("rollout.kwok.", "kubelet.reference.")  # a part leaves them out if their programs are missing
 PLACEHOLDER = re.compile(r"\{([\w.-]+)(?: / ([\w.-]+)|([^{}]*))\}")
 MISSING = "not measured"
@@ -74,12 +73,9 @@ def fill(template: str, run: Run, digits: int = 3) -> str:
 
 def render(run: Run) -> dict[Path, str]:
     """Return the content that each page must have."""
-    pages = {PAGE: fill((TEMPLATES / "benchmarks.md").read_text(), run)}
-    for path, template in SECTIONS.items():
-        section = fill((TEMPLATES / template).read_text(), run, HEADLINE_DIGITS)
-        before, after = re.split(rf"(?ms)^{re.escape(section.splitlines()[0])}\n.*?(?=\n## )", path.read_text())
-        pages[path] = before + section + after
-    return pages
+    headlines = fill((TEMPLATES / "headlines.md").read_text(), run, HEADLINE_DIGITS)
+    before, after = re.split(rf"(?ms)^{re.escape(headlines.splitlines()[0])}\n.*?(?=\n## )", README.read_text())
+    return {PAGE: fill((TEMPLATES / "benchmarks.md").read_text(), run), README: before + headlines + after}
 
 
 def write(run: Run, directory: Path | None = None) -> None:

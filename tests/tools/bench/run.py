@@ -1,7 +1,7 @@
 """Runs the benchmarks. Use an otherwise idle machine.
 
 Without arguments, this measures all parts of docs/reference/benchmarks.md, and rewrites results.json, the page, and the
-figures of the README and the comparison. Parts that are named only print their results, unless --resume is given.
+figures of the README. Parts that are named only print their results, unless --resume is given.
 """
 
 import argparse

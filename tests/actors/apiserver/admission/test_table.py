@@ -49,7 +49,7 @@ def test_missing_plugin_is_refused_and_listed(name):
     with pytest.raises(StartError, match=f"does not have {name}"):
         select_admission_plugins(Values({"enable-admission-plugins": [name]}))
     assert select_admission_plugins(Values({"disable-admission-plugins": [name]}))[0] == []
-    assert f"`{name}`" in (ROOT / "docs/getting-started/limitations.md").read_text()
+    assert f"`{name}`" in (ROOT / "docs/reference/admission.md").read_text()
 
 
 def test_every_optional_plugin_can_be_enabled():

@@ -26,6 +26,7 @@ from kubus.actors.apiserver.resources.unsupported import (
 )
 from kubus.api import features
 from tests.actors.apiserver.api_harness import pod, with_account, with_api
+from tests.support.pages import site_text
 
 ROOT = Path(__file__).resolve().parents[4]
 NOT_AN_EFFECT = re.compile(
@@ -161,7 +162,7 @@ def test_reviewed_lists_are_current():
 
 
 def test_limitations_page_lists_the_unsupported_fields():
-    page = (ROOT / "docs/getting-started/limitations.md").read_text()
+    page = site_text(ROOT / "docs/getting-started/limitations.md")
     rows = re.findall(r"^\|[^|]*\|([^|]*)\|", page.split("## Unsupported fields")[1].split("\n## ")[0], re.MULTILINE)
     listed, keys = (
         set(re.findall(r"`([\w./-]+)`", "".join(rows))),

@@ -11,7 +11,7 @@ from tests.judges.differential.api.cases import PATCHES, Case, Json
 from tests.judges.differential.api.comparison import WORDING, Response, compare, content
 
 WATCH_TIMEOUT_S = 5  # the events already exist, and all watches run at the same time
-# The differences that remain. kubernetes-agreement.md describes them.
+# The differences that remain. tests/judges/results/known_differences.csv describes them.
 KNOWN = re.compile(
     r"""^z.*(\.metadata\.continue|AdmissionReview.*lastProbeTime):
     | ^m\ AdmissionReview.*/Update/(binding|scale)\.

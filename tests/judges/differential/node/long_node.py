@@ -20,7 +20,7 @@ CSI_NODES = "/apis/storage.k8s.io/v1/csinodes"
 MACHINE_VALUE = re.compile(
     r"(\.(uid|resourceVersion|\w+Time|\w+Timestamp|Port|podCIDRs?(\[])?|kubeletVersion|allocatable\.eph\S+)) = .*"
 )
-# The differences that remain. kubernetes-agreement.md describes them.
+# The differences that remain. tests/judges/results/known_differences.csv describes them.
 KNOWN = re.compile(r"kubus: .*volumes\.kubus\.dev/|reference: .*(migrated-plugins|CgroupV1|NodeAllocatableEnforced)")
 WEB_SERVER = "echo hello >/www/index.html; httpd -p 80 -h /www; echo one; echo two; read line; echo got $line; cat"
 

@@ -20,7 +20,7 @@ pytestmark = pytest.mark.long
 PODS = "/api/v1/namespaces/default/pods"
 # Kubus' API server reaches the first two Pods, and kube-apiserver the last.
 NODE_BY_POD = {"kubus": "node-kubus", "external": REFERENCE_NODE, "reference": REFERENCE_NODE}
-# The differences that remain. kubernetes-agreement.md describes them.
+# The differences that remain. tests/judges/results/known_differences.csv describes them.
 KNOWN = re.compile(
     r"SPDY/3.1 offer= .* code is 101, not 400|websocket offer=v[23]\.channel\.k8s\.io .* code is 101, not 403"
     r"|websocket offer=v5\S+ requested=(|tty|stderr,tty) .* code is 400, not 101"
