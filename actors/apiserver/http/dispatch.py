@@ -6,10 +6,11 @@ used, and without either the request is anonymous. An invalid token gets 401 eve
 
 import asyncio
 import struct
-import zlib
 from collections.abc import AsyncIterator
 from itertools import count
 from typing import Any
+
+from isal import isal_zlib
 
 from kubus.actors.apiserver.authentication.bearer import BearerTokenAuthenticator, extract_websocket_token
 from kubus.actors.apiserver.authentication.impersonation import impersonate
@@ -37,7 +38,7 @@ from kubus.api import errors
 
 MIN_GZIP_BYTES = 128 << 10  # larger responses are compressed, as in Kubernetes
 GZIP_LEVEL = 1
-_GZIP_FORMAT = 16 + zlib.MAX_WBITS
+_GZIP_FORMAT = 16 + isal_zlib.MAX_WBITS
 _GZIP_START = b"\x1f\x8b\x08\0\0\0\0\0\0\xff"  # a header without optional fields (RFC 1952)
 _LAST_DEFLATE_BLOCK = b"\x03\0"
 GZIP_HEADERS = b"content-encoding: gzip\r\nvary: accept-encoding\r\n"
@@ -71,13 +72,13 @@ def _accepts_gzip(request: Request) -> bool:
 
 
 async def compress_response(response: ApiResponse) -> ApiResponse:
-    body = await asyncio.to_thread(zlib.compress, response.body, GZIP_LEVEL, _GZIP_FORMAT)
+    body = await asyncio.to_thread(isal_zlib.compress, response.body, GZIP_LEVEL, _GZIP_FORMAT)
     return ApiResponse(response.status, body, response.content_type, response.headers, response.warnings)
 
 
 async def compress_chunks(response: LargeResponse) -> AsyncIterator[bytes]:
     """Yield the compressed body of a long response in chunks, some of which may be empty."""
-    compressor = zlib.compressobj(GZIP_LEVEL, zlib.DEFLATED, _GZIP_FORMAT)
+    compressor = isal_zlib.compressobj(GZIP_LEVEL, isal_zlib.DEFLATED, _GZIP_FORMAT)
     for piece in response.pieces():
         yield await asyncio.to_thread(compressor.compress, piece)
     yield compressor.flush()
@@ -88,15 +89,15 @@ async def compress_stream(chunks: AsyncIterator[bytes]) -> AsyncIterator[bytes]:
     checksum = size_bytes = 0
     yield _GZIP_START
     async for chunk in chunks:
-        checksum, size_bytes = zlib.crc32(chunk, checksum), size_bytes + len(chunk)
+        checksum, size_bytes = isal_zlib.crc32(chunk, checksum), size_bytes + len(chunk)
         yield await asyncio.to_thread(_deflate, chunk) if len(chunk) > MIN_GZIP_BYTES else _deflate(chunk)
     yield _LAST_DEFLATE_BLOCK + struct.pack("<II", checksum, size_bytes & 0xFFFFFFFF)
 
 
 def _deflate(chunk: bytes) -> bytes:
     """Each chunk has its own compressor, so that an idle watch does not hold the 256 KiB of its state."""
-    compressor = zlib.compressobj(GZIP_LEVEL, zlib.DEFLATED, -zlib.MAX_WBITS)
-    return compressor.compress(chunk) + compressor.flush(zlib.Z_SYNC_FLUSH)
+    compressor = isal_zlib.compressobj(GZIP_LEVEL, isal_zlib.DEFLATED, -isal_zlib.MAX_WBITS)
+    return compressor.compress(chunk) + compressor.flush(isal_zlib.Z_SYNC_FLUSH)
 
 
 MAX_AUDIT_ID_CHARS = 64  # a longer client-supplied Audit-ID is ignored, so that it cannot fill the log

@@ -1,10 +1,11 @@
 """Compressed parts of OpenAPI documents, and documents that are assembled from them while they are sent."""
 
-import zlib
 from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 
-COMPRESSION_LEVEL = 1  # zlib level; still shrinks a schema to a tenth
+from isal import isal_zlib
+
+COMPRESSION_LEVEL = 1  # still shrinks a schema to a tenth
 CHUNK_BYTES = 256 << 10  # maximum size of a response chunk
 
 
@@ -16,10 +17,10 @@ class CompressedBytes(NamedTuple):
 
     @classmethod
     def compress(cls, data: bytes) -> CompressedBytes:
-        return cls(len(data), zlib.compress(data, COMPRESSION_LEVEL) if data else b"")
+        return cls(len(data), isal_zlib.compress(data, COMPRESSION_LEVEL) if data else b"")
 
     def decompress(self) -> bytes:
-        return zlib.decompress(self.data) if self.data else b""
+        return isal_zlib.decompress(self.data) if self.data else b""
 
 
 class DocumentPart(NamedTuple):

@@ -14,10 +14,11 @@ A compact definition is {"fields": {name: type}, "required": [name], "omitted": 
 "topology" if it is atomic. "omitted" lists the fields that are dropped when empty, and "zeros" those that never are.
 """
 
-import gzip
 import os
 from functools import cache
 from pathlib import Path
+
+from isal import igzip
 
 OPENAPI_FILE = Path(__file__).with_name("openapi.txt.gz")
 COMPACT_FILE = Path(__file__).with_name("compact.txt.gz")
@@ -28,7 +29,7 @@ _GZIP_TRAILER_BYTES = 8  # the CRC-32 and the size of the content
 def read_definitions(path: Path, version: str) -> dict[str, bytes]:
     """Return the definitions of a version such as "1.36" by name, as JSON text."""
     definitions, wanted = {}, version.encode()
-    with gzip.open(path) as lines:
+    with igzip.open(path) as lines:
         for line in lines:
             name, versions, text = line.split(b" ", 2)
             if wanted in versions.split(b","):
