@@ -179,7 +179,6 @@ class ApiServerActor(Actor):
             authorizer=Authorizer(self.cache, access.authorizers),
             tokens=self._load_token_keys(config, pki),
             data_dir=data_dir,
-            cache_dir=data_dir / "cache",
             static_tokens=StaticTokenAuthenticator(pki / "tokens.csv"),
             issuers=access.issuers,
             anonymous_paths=cluster_info.anonymous_paths(config, access.anonymous_paths),

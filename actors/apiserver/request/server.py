@@ -71,7 +71,6 @@ class Server(Dependencies):
     refresh_readiness: Callable[[], Awaitable[None]] | None = None
     advertised_address: str = ""  # host and port
     data_dir: Path = Path()
-    cache_dir: Path | None = None  # keeps the OpenAPI documents across restarts
     static_tokens: StaticTokenAuthenticator | None = None
     issuers: tuple[OidcAuthenticator, ...] = ()
     # the paths that accept anonymous requests; None for all
@@ -90,7 +89,7 @@ class Server(Dependencies):
     def __post_init__(self) -> None:
         bootstrap = BootstrapTokenAuthenticator(self.cache, self.clock)
         legacy = LegacyTokenAuthenticator(self.tokens, self.cache)
-        self.openapi = OpenApiDocuments(self.registry, self.cache_dir)
+        self.openapi = OpenApiDocuments(self.registry)
         secrets = self.registry.lookup("", "v1", "secrets")
         assert secrets is not None, "every version of Kubernetes serves Secrets"
         self.former_secrets = FormerSecrets(self.cache, secrets, self.clock)

@@ -122,7 +122,7 @@ DATA_DIRECTORY = (
     StatePath("logs/audit*.log", "an audit log", forked=Forked.OMITTED),
     *_recreatable("logs", "logs"),
     *_recreatable("readable copies of the scheduler's plugins", "plugin-code"),
-    *_recreatable("cached schemas, layers and built-in images", "cache"),
+    *_recreatable("cached layers and built-in images", "cache"),
     *_recreatable("sockets and records of running processes", "run", "run.path", "children.json", "lock", "rootless"),
     *_recreatable("the sources of a Docker container's bind mounts", "container-mounts"),
     *_recreatable("the marker of a data directory", "kubus-data-dir", "kubus-data-dir.purging"),

@@ -4,19 +4,16 @@ OpenAPI v2 is a single document. v3 has one for each group version and each disc
 a hash of the document's inputs, so clients can cache a document until it changes.
 
 A document is assembled from compressed parts and is never held in memory in full. Parts for built-in resources are
-built once and stored in the cache directory. The part for a custom resource is built on first request and kept while
-the resource exists. Building yields to the event loop after each part (`Steps`).
+built on first request and kept. The part for a custom resource is kept while the resource exists.
+Building yields to the event loop after each part (`Steps`).
 """
 
 import hashlib
 import itertools
-import os
 from collections.abc import Iterable, Mapping
 from enum import Enum
-from pathlib import Path
 from typing import Any, NamedTuple
 
-import msgspec
 import orjson
 
 from kubus.actors.apiserver.resources.discovery import openapi_custom
@@ -50,14 +47,10 @@ from kubus.actors.apiserver.resources.resource import Registry, Resource
 from kubus.actors.apiserver.resources.schema.definitions import openapi_checksum
 from kubus.actors.apiserver.serializer.protobuf import openapi_v2 as protobuf
 from kubus.api import features
-from kubus.runtime.process.logging import get_logger
-from kubus.runtime.system.files import atomic_write
 from kubus.runtime.time_slice import Steps
 
-CACHE_FORMAT_VERSION = 12  # increment whenever the content of the documents changes, to invalidate caches
+CACHE_FORMAT_VERSION = 12  # increment whenever the content of the documents changes, to invalidate clients' caches
 HASH_CHARS = 32
-
-LOG = get_logger("apiserver.openapi")
 
 _BEARER_SCHEME_NAME = "BearerToken"
 _SECURITY_SCHEMES = {
@@ -90,8 +83,7 @@ class _CacheEntry(NamedTuple):
 class OpenApiDocuments:
     """The builder and cache of the OpenAPI documents. Its methods are generators that pause to let other tasks run."""
 
-    def __init__(self, registry: Registry, cache_dir: Path | None = None) -> None:
-        self._cache_dir = cache_dir
+    def __init__(self, registry: Registry) -> None:
         self._registry = registry
         self._builtin_parts: dict[str, list[DocumentPart]] = {}
         self._parts: dict[tuple[DocumentFormat, str, str], _CacheEntry] = {}  # by form, apiVersion and plural
@@ -216,15 +208,9 @@ class OpenApiDocuments:
         digest = _hash_document_inputs(
             [name, form.value, *map(_resource_fingerprint, rows), *(item.path for item in items), *needed]
         )
-        file = f"openapi-{form.value}-{name.replace('/', '_')}-{digest}"
-        if file not in self._builtin_parts:
-            parts = _read_cached_document_parts(self._cache_dir / file) if self._cache_dir else None
-            if parts is None:
-                parts = yield from _build_builtin_document_parts(form, rows, items, needed)
-                if self._cache_dir:
-                    _cache_document_parts(self._cache_dir / file, parts)
-            self._builtin_parts[file] = parts
-        return self._builtin_parts[file]
+        if digest not in self._builtin_parts:
+            self._builtin_parts[digest] = yield from _build_builtin_document_parts(form, rows, items, needed)
+        return self._builtin_parts[digest]
 
 
 def _build_builtin_document_parts(
@@ -297,20 +283,3 @@ def _assemble_v3_document(parts: list[DocumentPart]) -> Document:
     schemes, requirements = orjson.dumps(_SECURITY_SCHEMES), orjson.dumps(_SECURITY_REQUIREMENTS)
     end = b'},"securitySchemes":%b},"security":%b}' % (schemes, requirements)
     return assemble_json_document(start, parts, b'},"components":{"schemas":{', end)
-
-
-def _read_cached_document_parts(path: Path) -> list[DocumentPart] | None:
-    """Read the parts of an OpenAPI document from a cache file, or return None if that fails."""
-    try:
-        return msgspec.msgpack.decode(path.read_bytes(), type=list[DocumentPart])
-    except OSError, msgspec.DecodeError:
-        return None
-
-
-def _cache_document_parts(path: Path, parts: list[DocumentPart]) -> None:
-    """Write a cache file atomically. An OSError is only logged, because the cache is optional."""
-    try:
-        path.parent.mkdir(exist_ok=True)
-        atomic_write(path, msgspec.msgpack.encode(parts), beside=f"{os.getpid()}.new")
-    except OSError as error:
-        LOG.warning("could not write an OpenAPI cache file", path=str(path), error=str(error))

@@ -1,6 +1,7 @@
 """Collect the schema definitions of built-in resources, and all that they reference, for OpenAPI v2 and v3."""
 
 from collections.abc import Iterable
+from functools import cache
 from pathlib import Path
 
 import msgspec
@@ -43,8 +44,8 @@ def definition_names_by_kind(resources: Iterable[Resource]) -> dict[str, str]:
 
 def collect_definitions(names: Iterable[str], is_v2: bool) -> Steps[Object]:
     """Return the named Kubernetes OpenAPI definitions and all definitions that they reference, sorted by name."""
-    full, found, waiting = read_definitions(OPENAPI_FILE, features.current().version), {}, list(names)
-    enums, defaults = _read_keywords()
+    full, found, waiting = _definitions(features.current().version), {}, list(names)
+    enums, defaults = _published_keywords()
     while waiting:
         name = waiting.pop()
         if name in found or name not in full:
@@ -57,18 +58,28 @@ def collect_definitions(names: Iterable[str], is_v2: bool) -> Steps[Object]:
     return dict(sorted(found.items()))
 
 
-def _read_keywords() -> tuple[dict[str, list[str]], Object]:
+@cache
+def _definitions(version: str) -> dict[str, bytes]:
+    return read_definitions(OPENAPI_FILE, version)
+
+
+@cache
+def _keywords() -> Object:
+    return parse_document(KEYWORDS_FILE.read_bytes(), KEYWORDS_FILE.name, MANIFESTS).value
+
+
+def _published_keywords() -> tuple[dict[str, list[str]], Object]:
     """Return the enums and the defaults that the cluster's version publishes, by field."""
-    keywords = parse_document(KEYWORDS_FILE.read_bytes(), KEYWORDS_FILE.name, MANIFESTS).value
-    enums = {field: enum["values"] for enum in keywords["enums"] for field in enum["fields"]}
+    enums = {field: enum["values"] for enum in _keywords()["enums"] for field in enum["fields"]}
+    defaults = dict(_keywords()["defaults"])
     for change, field, added in _ADDED_ENUM_VALUES:
         if not features.enabled(change):
             enums[field] = [value for value in enums[field] if value not in added]
     if not features.enabled("ReinvocationPolicyWithoutEnum"):
         enums["admissionregistration.MutatingWebhook.reinvocationPolicy"] = ["IfNeeded", "Never"]
     if not features.enabled("PublishedReplicasDefault"):
-        del keywords["defaults"]["core.ReplicationControllerSpec.replicas"]
-    return enums, keywords["defaults"]
+        del defaults["core.ReplicationControllerSpec.replicas"]
+    return enums, defaults
 
 
 def _add_missing_openapi_keywords(name: str, definition: Object, enums: dict[str, list[str]], defaults: Object) -> None:

@@ -3,7 +3,6 @@
 import re
 from collections.abc import Iterator
 from importlib.metadata import distribution
-from pathlib import Path
 from typing import Any
 
 import orjson
@@ -11,7 +10,7 @@ import pytest
 
 from kubus.actors.apiserver.resources.discovery.openapi import DocumentFormat, OpenApiDocuments
 from kubus.actors.apiserver.resources.discovery.openapi_schemas import INT_OR_STRING, KEYWORDS_FILE
-from kubus.actors.apiserver.resources.registry import REGISTRY, build_registry
+from kubus.actors.apiserver.resources.registry import build_registry
 from kubus.api.network_config import NetworkConfig
 from kubus.runtime.user_files.documents import MANIFESTS, parse_document
 from tests.actors.apiserver.generators import run_generator_to_end
@@ -188,22 +187,3 @@ def test_every_field_with_added_keywords_exists(old: Object) -> None:
     }
     assert fields - published == set()
     assert all(isinstance(value, str) for enum in keywords["enums"] for value in enum["values"])
-
-
-def read_with_cache(cache_dir: Path) -> Object:
-    document = run_generator_to_end(OpenApiDocuments(REGISTRY, cache_dir).v3_document("version"))
-    return orjson.loads(document.decompress())
-
-
-def test_the_cache_is_reused_and_rebuilt_if_damaged(tmp_path: Path):
-    expected = read_with_cache(tmp_path)
-    (file,) = tmp_path.iterdir()
-    content, inode = file.read_bytes(), file.stat().st_ino
-    assert read_with_cache(tmp_path) == expected and file.stat().st_ino == inode
-    file.write_bytes(content[:100])
-    assert read_with_cache(tmp_path) == expected and file.read_bytes() == content
-
-
-def test_an_unwritable_cache_is_not_needed(tmp_path: Path):
-    (tmp_path / "file").touch()
-    assert read_with_cache(tmp_path / "file" / "cache") == version_three("version")
