@@ -1,6 +1,9 @@
 """Follows a ConfigMap in kube-system that configures the DNS server.
 
 Each ConfigMap has its own informer, so one that the API server refuses to list does not hold back the other.
+
+During a rolling upgrade, the API server may deny access to kube-dns. The server then works without it until it has
+access.
 """
 
 import asyncio

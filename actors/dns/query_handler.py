@@ -1,4 +1,9 @@
-"""Handling of one DNS query: synchronously from local data or the cache, and asynchronously otherwise."""
+"""Handling of one DNS query: synchronously from local data or the cache, and asynchronously otherwise.
+
+Queries in the cluster's search domains are answered here. Each search domain that a Pod inherits from its node costs
+one upstream query, unless the name ends with a dot. Cluster records have a TTL of 0, and the order of their addresses
+rotates.
+"""
 
 import asyncio
 from typing import TYPE_CHECKING, Any

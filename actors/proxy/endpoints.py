@@ -4,6 +4,9 @@ Ready endpoints are used. If none is ready, terminating endpoints that are still
 a single replica drops no traffic. A Local traffic policy makes the same choice among this node's endpoints. Topology
 hints apply if every ready endpoint has them and at least one matches this node or its zone. See KEP-1669, KEP-1672 and
 KEP-4444.
+
+Connection tracking keeps a connection on one endpoint. A UDP flow moves when its endpoint is removed, when the
+`targetPort` changes, or when another Pod takes over its host port.
 """
 
 from collections import defaultdict

@@ -6,6 +6,9 @@ nftables tables belong to programs such as firewalld that reject or undo foreign
 
 The checks start programs only after another program has changed the nftables ruleset, or if legacy iptables is in
 use.
+
+An nftables chain is reported if it drops by default and has no rule for the Pods' bridge or CIDR. It drops by default
+if its policy is `drop`, or if its unconditional rules lead to a drop, including through jumps to other chains.
 """
 
 import asyncio

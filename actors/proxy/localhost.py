@@ -12,6 +12,8 @@ that has it as a host port.
 
 In a rootless cluster, the user's 127.0.0.1 is outside the cluster's network namespace. RootlessKit listens there and
 forwards connections to the Service's cluster IP.
+
+In a rootless cluster, a program therefore cannot bind a Service's port until the Service is deleted.
 """
 
 import asyncio

@@ -1,4 +1,9 @@
-"""Keeps the proxy from serving a port that belongs to a program or another cluster on its machine, and reports that."""
+"""Keeps the proxy from serving a port that belongs to a program or another cluster on its machine, and reports that.
+
+A program's port is not protected from the cluster's other nodes, which forward connections to a load balancer or
+external IP themselves. A controller manager on another machine cannot see the conflict, so it publishes the node's
+address anyway.
+"""
 
 import asyncio
 from collections.abc import Callable, Collection, Iterable, Iterator, Sequence

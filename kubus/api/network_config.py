@@ -19,7 +19,8 @@ class NetworkConfig(msgspec.Struct, forbid_unknown_fields=True, frozen=True):
     masquerade: bool = True  # Masquerade traffic that leaves the Pod network with the node's address.
     # CIDR for the addresses of nodes with `own_network`. If empty, a /24 that is unused on this machine.
     node_cidr: str = ""
-    # Provide the Pod network. If false, nodes are NotReady until you install a [CNI plugin](network.md#other-plugins).
+    # Provide the Pod network. If false, nodes are NotReady until you install a
+    # [CNI plugin](../guides/networking.md#other-plugins).
     # If not set, true.
     builtin_cni: bool | msgspec.UnsetType = msgspec.UNSET
     # Let [other hosts](../guides/networking.md#access-from-other-hosts) reach Services and host ports. If not set,

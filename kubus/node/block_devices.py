@@ -3,6 +3,10 @@
 Each Pod has its own mount in its directory, and the kernel shares one file system among them. The mount table is thus
 the only state, and the device is free when its last Pod is gone. A device is written only if it is blank or has the
 expected file system. No program has a deadline, because interrupting `mkfs` or `fsck` can leave a damaged file system.
+
+If the first Pod mounts the file system read-only, a Pod that needs to write waits for as long as that mount exists.
+`fsck` is skipped for a read-only volume and for a device that is already mounted. The type ext4 also accepts ext2 and
+ext3.
 """
 
 import contextlib

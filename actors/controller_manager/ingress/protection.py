@@ -3,6 +3,11 @@
 Every rule of an Ingress with access rules yields scopes, even if the rule itself is not served. A scope covers each
 request that the rule could cover, in Kubus or in ingress-nginx. The only exception to a scope is a more specific route,
 and a route counts as more specific only if ingress-nginx would certainly prefer it too.
+
+Where a decision is impossible, access is restricted. If HAProxy reaches its step limit in a protected expression, the
+access rules apply. An expression that is invalid or too long covers every path that starts with its literal prefix. If
+a host has access rules, requests for its `server-alias` are refused. If the access rules exceed their size limit, the
+affected requests are refused, or else their hosts are not served, and neither are wildcards and rules without a host.
 """
 
 import itertools

@@ -2,6 +2,8 @@
 
 An address is reserved as soon as it is chosen, before it appears in the Service's status. It stays reserved under the
 Service's name until it is released.
+
+A released address is reused only after the other free addresses.
 """
 
 import bisect

@@ -3,6 +3,10 @@
 Any access to a share, even a `stat` of its mount point, blocks for as long as its server hangs. The kubelet therefore
 learns what is mounted from the mount table, and leaves requests to the server to programs that it can kill. The only
 exception is the preparation of a container's mounts, which has a thread of its own.
+
+The kubelet reports no usage statistics for a share. A process with unwritten data may be unable to exit until its
+server returns. If its Pod also writes to a local volume, a snapshot with volumes fails, because it cannot pause that
+Pod.
 """
 
 import asyncio

@@ -6,6 +6,9 @@ of mounts on the machine, and those that release 0.6.0 created, whose running co
 The tree is a directory of the node, with a table of mounts on top. The mounts exist only in this table and in
 containers, so deleting the node's directory never reaches their files. Symbolic links and `..` are resolved as under
 chroot. This prevents accidents. It does not confine a Pod that replaces a link while another container starts.
+
+A volume with `Bidirectional` propagation does not show the mounts below its path. `kubus shell --node` cannot enter
+such a node.
 """
 
 import errno

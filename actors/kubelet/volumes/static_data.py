@@ -3,6 +3,10 @@
 A new private node has empty directories such as /mnt, and node agents create more of them. An empty directory there is
 the volume only if the node has a marker for it. The markers are in the node's root directory, so they are saved, kept
 and lost together with the data.
+
+A node that has not written to a volume gets whatever it has at the path, if the access modes allow several nodes or the
+path is not private to a node. A blank block device is the exception: once any node has written to its volume, Pods
+wait.
 """
 
 import os

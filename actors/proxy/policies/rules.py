@@ -5,6 +5,10 @@
 
 A packet finds its Pod's chain by the Pod's address. Established connections and hairpin traffic through a Service are
 always allowed.
+
+A rule with more than ten selectors becomes one set, and rules with the same ports are merged. For the remaining rules,
+time and memory grow with the number of rules multiplied by the number of Pods, and changes to other policies wait
+meanwhile.
 """
 
 from collections import defaultdict

@@ -3,6 +3,9 @@
 An allocated claim restricts the Pod to the nodes that can access its devices. An unallocated claim needs a node with
 free devices. Chosen devices count as in use until the write to the claim succeeds or fails, and other Pods that use the
 claim wait until then.
+
+A claim stays allocated if the scheduler crashes before it binds the Pod. If the Pod then fits on none of the claim's
+nodes, and no other Pod uses the claim, the claim is allocated again.
 """
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence

@@ -101,7 +101,7 @@ def test_corefile_and_config_apply_while_kube_dns_cannot_be_read(in_process_clus
 
 
 def test_example_of_the_manual_is_valid():
-    (command,) = examples("network.md", "Upstream servers")
+    (command,) = examples("networking.md", "Upstream servers")
     servers = read_name_servers(dict(re.findall(r"--from-literal='(\w+)=(.*)'", command)))
     assert (servers.stub_domains, servers.upstream_nameservers) == ({"corp.example": ["10.0.0.4:5353"]}, ["10.0.0.2"])
 

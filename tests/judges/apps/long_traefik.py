@@ -64,7 +64,7 @@ def offline_commands(documented: str, prefix: Path) -> tuple[str, str]:
 
 def test_gateway_api_recipe(cluster: Cluster, build_image: Callable[[str], None], prefix: Path, tmp_path: Path) -> None:
     build_image("traefik")
-    install, route, request = examples("gateway-api.md")
+    install, route, request = examples("ingress.md", "Gateway API")
     (tmp_path / "standard-install.yaml").write_text(gateway_crds())
     install, uninstall = offline_commands(install, prefix)
     (tmp_path / "route.yaml").write_text(route)
