@@ -32,7 +32,7 @@ A request that the Kubernetes API rejects raises `ApiError`. A failed call to an
 
 The names in `__all__` are the public interface. So are `__version__`, `kubus.bus.Client`, the fixtures, and
 `kubus.api_types`, which has the types of Kubernetes objects for use with `ResourceName`. Everything else is internal.
-In the repository, see docs/guides/bus-client.md, docs/guides/python.md and docs/reference/python-api.md.
+In the repository, see docs/guides/python.md and docs/reference/python-api.md.
 """
 
 import sys

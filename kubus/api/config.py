@@ -183,7 +183,7 @@ class ControllerConfig(msgspec.Struct, forbid_unknown_fields=True, frozen=True):
 
 
 class SchedulerConfig(msgspec.Struct, forbid_unknown_fields=True, frozen=True):
-    """The scheduler's [plugins and profiles](../guides/extending.md)."""
+    """The scheduler's [plugins and profiles](../guides/python.md#extend-the-control-plane)."""
 
     # Custom plugins, by name. Each value is the "module:Class" of a kubus.FilterPlugin or kubus.ScorePlugin subclass.
     plugins: dict[str, str] = {}

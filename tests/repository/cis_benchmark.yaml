@@ -84,7 +84,7 @@
 - numbers: 1.2.20
   recommendation: Request timeout
   status: met
-  notes: 'Requests [time out](access.md#request-limits-and-graceful-shutdown): `actors/apiserver/flowcontrol/test_server_limits.py::test_only_overdue_requests_are_cancelled`'
+  notes: 'Requests [time out](access.md#request-limits): `actors/apiserver/flowcontrol/test_server_limits.py::test_only_overdue_requests_are_cancelled`'
 - numbers: 1.2.21
   recommendation: Deleting a ServiceAccount invalidates its tokens
   status: met

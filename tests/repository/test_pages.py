@@ -93,7 +93,7 @@ CONFIGS = list(filter(config_of, all_examples()))
 
 def test_examples_are_found():
     assert sum(len(commands(page)) for page in PAGES) > 100
-    assert {"tour.md", "access.md", "keys.md", "machines.md", "networking.md", "nodes.md"} <= {
+    assert {"tour.md", "access.md", "security.md", "machines.md", "networking.md", "nodes.md"} <= {
         each.page for each in CONFIGS
     }
 
@@ -119,10 +119,10 @@ def with_files(config: ApiServerConfig, place: Path) -> ApiServerConfig:
 
 
 def test_documented_encryption_configuration_is_valid():
-    _, found = examples("keys.md", "EncryptionConfiguration and KMS")
+    _, found = examples("security.md", "EncryptionConfiguration and KMS")
     key = base64.b64encode(bytes(32)).decode()
     text = found.replace("BASE64 OF 16, 24 OR 32 BYTES", key)
-    (rule,) = configuration.parse_rules(yaml.safe_load(text), "docs/guides/keys.md")
+    (rule,) = configuration.parse_rules(yaml.safe_load(text), "docs/guides/security.md")
     assert len(rule.providers) == 3
 
 

@@ -11,9 +11,10 @@ import yaml
 from kubus.api.config import ClusterConfig
 from kubus.cluster.up.checks import check
 from kubus.runtime.config import parse
+from tests.support.pages import examples
 
 TESTS = Path(__file__).resolve().parents[1]
-PAGE = (TESTS.parent / "docs" / "reference" / "security.md").read_text()
+PAGE = (TESTS.parent / "docs" / "guides" / "security.md").read_text()
 ROWS = yaml.safe_load(Path(__file__).with_name("cis_benchmark.yaml").read_text())
 STATES = {"met", "by configuration", "not applicable", "not met"}
 POINTS = {  # section of the CIS Kubernetes Benchmark 1.12 -> how many points it has
@@ -58,5 +59,5 @@ def test_the_page_lists_what_is_not_met_by_default():
 
 
 def test_documented_config_is_valid():
-    (text,) = re.findall(r"```yaml\n(.+?)```", PAGE, re.S)
-    check(parse(text.encode(), "docs/reference/security.md", ClusterConfig))
+    (text,) = examples("security.md", "Hardened configuration")
+    check(parse(text.encode(), "docs/guides/security.md", ClusterConfig))

@@ -56,6 +56,17 @@ def examples(page: str, heading: str = "") -> list[str]:
     return found
 
 
+def chapter(guide: str, title: str) -> str:
+    """Return the Markdown below a guide's heading of the second level, including its subsections."""
+    _, heading, rest = (ROOT / "docs/guides" / guide).read_text().partition(f"\n## {title}\n")
+    assert heading, f"{guide} has no heading {title!r}"
+    return rest.partition("\n## ")[0]
+
+
+def chapter_examples(guide: str, title: str) -> list[str]:
+    return [each.text for each in examples_in(guide, chapter(guide, title))]
+
+
 def words_of(command: str) -> list[str]:
     """Return a command's arguments, without the program name and a trailing comment."""
     return shlex.split(command, comments=True)[1:]

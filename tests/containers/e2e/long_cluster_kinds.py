@@ -19,7 +19,7 @@ from tests.containers.e2e.logins import login_for
 from tests.containers.e2e.readme import FILE_NAME, README_BLOCKS, run_blocks, runnable_part
 from tests.support import installed
 from tests.support.advice import commands_in
-from tests.support.pages import ROOT, examples, session
+from tests.support.pages import ROOT, chapter, chapter_examples, examples, session
 from tests.support.polling import eventually
 from tests.support.real_tier import installing
 from tests.support.terminal import Terminal, output_pattern
@@ -132,8 +132,8 @@ def test_readme(terminal: Terminal, kind: str):
 
 def test_client_guide(terminal: Terminal, kind: str):
     start(terminal, kind)
-    outputs = re.findall(r"\n\n```\n(.*?)```", (ROOT / "docs/guides/bus-client.md").read_text(), re.S)
-    for example, shown in zip(examples("bus-client.md"), outputs, strict=True):
+    outputs = re.findall(r"\n\n```\n(.*?)```", chapter("python.md", "The bus client"), re.S)
+    for example, shown in zip(chapter_examples("python.md", "The bus client"), outputs, strict=True):
         printed = run_example(terminal, example).strip()
         assert re.fullmatch(output_pattern(shown), printed, re.S), printed
         eventually(lambda: terminal.type("kubus status"), "all actors serve")

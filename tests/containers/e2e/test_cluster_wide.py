@@ -94,7 +94,7 @@ def run_script(manual: Manual, machine: str, script: str, *arguments: str) -> st
 
 def test_the_script_of_the_guide_kills_a_workers_kubelet_and_follows_its_restart(manual: Manual):
     before = manual.machines["w1"].process_of("kubelet@w1").pid
-    lines = run_script(manual, "m1", *examples("bus-client.md", "Control actors from Python")).splitlines()
+    lines = run_script(manual, "m1", *examples("python.md", "Control actors from Python")).splitlines()
     assert lines == ["state@m1", "kubelet@w1 exited", "kubelet@w1 starting", "kubelet@w1 serving"]
     assert manual.machines["w1"].process_of("kubelet@w1").pid != before
 

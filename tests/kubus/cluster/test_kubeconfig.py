@@ -170,7 +170,7 @@ def test_a_damaged_kubeconfig_in_the_data_directory_is_saved_and_replaced(data_d
 
 def test_the_examples_of_the_page(data_dir, tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
-    (example,) = examples("keys.md", "Kubeconfigs")
+    (example,) = examples("access.md", "Kubeconfigs")
     for line in example.splitlines():
         run(data_dir, *words_of(line)[1:])
     default = tmp_path / ".kube" / "config"

@@ -7,7 +7,7 @@ import sys
 import pytest
 
 from tests.support import installed
-from tests.support.pages import ROOT, examples
+from tests.support.pages import ROOT, chapter_examples
 from tests.support.real_tier import need_real
 
 pytestmark = [pytest.mark.long, pytest.mark.timeout(900)]
@@ -20,7 +20,7 @@ def run(directory, *command):
 
 
 def test_scripts_pass_a_strict_type_check(tmp_path):
-    scripts = [text for text in examples("bus-client.md") if text.startswith("import ")]
+    scripts = [text for text in chapter_examples("python.md", "The bus client") if text.startswith("import ")]
     scripts += [
         (ROOT / "examples" / "failover.py").read_text(),
         (ROOT / "tests/repository/typed_objects.py").read_text(),

@@ -22,7 +22,7 @@ from kubus.cluster.machine import runtime_choice
 from kubus.runtime.user_modules import signature_of
 from tests.processes.python.workloads import workload
 from tests.support import installed
-from tests.support.pages import ROOT, examples
+from tests.support.pages import chapter, chapter_examples
 from tests.support.polling import eventually
 
 pytestmark = [pytest.mark.processes, pytest.mark.timeout(300)]
@@ -298,8 +298,8 @@ def test_the_asyncio_form_runs_calls_concurrently(cluster):
 
 def test_the_examples_of_the_guide_print_what_it_shows(temporary):
     """In an output, `...` stands for any lines, and numbers vary."""
-    outputs = re.findall(r"\n\n```\n(.*?)```", (ROOT / "docs/guides/bus-client.md").read_text(), re.S)
-    for example, shown in zip(examples("bus-client.md"), outputs, strict=True):
+    outputs = re.findall(r"\n\n```\n(.*?)```", chapter("python.md", "The bus client"), re.S)
+    for example, shown in zip(chapter_examples("python.md", "The bus client"), outputs, strict=True):
         command = ["sh", "-c", example] if example.startswith("kubus ") else [PYTHON, "-I", "-c", example]
         pattern = re.sub(r"\d\d+", r"\\d+", re.escape(shown)).replace(re.escape("...\n"), r"(?:.*\n)*")
         printed = temporary.run(*command)

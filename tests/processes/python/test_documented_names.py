@@ -47,5 +47,5 @@ def test_reference_lists_exactly_the_public_exceptions():
 
 def test_examples_of_the_package_help_are_excerpts_of_the_tested_guide():
     blocks = [textwrap.dedent(part["indented"] or "").strip() for part in PART.finditer(kubus.__doc__)]
-    guide = "\n".join(examples("python.md") + examples("pytest.md") + examples("bus-client.md"))
+    guide = "\n".join(examples("python.md") + examples("pytest.md"))
     assert [block in guide for block in blocks if block] == [True] * 3

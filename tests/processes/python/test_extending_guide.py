@@ -1,4 +1,4 @@
-"""Runs the examples of docs/guides/extending.md."""
+"""Runs the examples that extend the control plane in docs/guides/python.md."""
 
 import importlib.util
 import os
@@ -21,10 +21,12 @@ from tests.judges.conformance.access import Api
 from tests.judges.conformance.pods import Space
 from tests.support.cluster import Cluster
 from tests.support.in_process import StartCluster, spaces_of
-from tests.support.pages import ROOT, examples
+from tests.support.pages import ROOT, chapter_examples
 from tests.support.polling import eventually
 
-PLUGINS, PLUGIN_CONFIG, PROFILES, ACTORS, ACTOR_CONFIG, GRANTS = examples("extending.md")
+PLUGINS, PLUGIN_CONFIG, PROFILES, ACTORS, ACTOR_CONFIG, GRANTS = chapter_examples(
+    "python.md", "Extend the control plane"
+)
 
 
 @pytest.fixture

@@ -21,7 +21,7 @@ import pytest
 
 from tests.support import installed
 from tests.support.ordinary_user import become
-from tests.support.pages import ROOT, examples
+from tests.support.pages import ROOT, chapter_examples, examples
 
 FILE = re.compile(r"# (\S+\.\w+|\S+/Dockerfile)\n(.*)", re.S)
 MORE_TESTS = """
@@ -74,7 +74,7 @@ LIMIT_S = 900 if PYTHONS else 300  # with the installation of all that Kubus nee
 
 def blocks() -> dict[str, str]:
     """Return the files in the two guides. `test_typed_examples.py` and `test_run.py` run their shell commands."""
-    others = examples("python.md") + examples("pytest.md")
+    others = chapter_examples("python.md", "Custom actors") + examples("pytest.md")
     files = [found.groups() for each in others if (found := FILE.fullmatch(each))]
     assert len(files) == len(others) - 2, "an example does not say which file it is"
     return dict(files)

@@ -20,7 +20,7 @@ CHANGES = dataclasses.replace(PARTITIONS, cut=0.01, change=0.03, compact=0.03)
 
 def lived_through(seed: int, faults: Faults) -> World:
     size = (3, 5, 3, 2, 3)[seed % 5]
-    if size == 2:  # with a learner whose log is the longest, two voters elect no leader; see recovery.md
+    if size == 2:  # with a learner whose log is the longest, two voters elect no leader; see backup.md
         faults = dataclasses.replace(faults, change=0)
     return run_seeded(World(seed, size, faults), seed, STEPS, check_every=50)
 

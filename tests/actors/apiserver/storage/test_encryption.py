@@ -83,7 +83,7 @@ async def test_missing_key_is_named_and_affects_no_other_object(tmp_path):
         assert keys.reload() == ""
         async with serving(EncryptingStateClient(beneath, keys)) as api:
             missing = 'the value was written by the provider aesgcm (v1) with the key "gcm"'
-            (example,) = examples("keys.md", "Missing encryption key")
+            (example,) = examples("security.md", "Missing encryption key")
             expected = " ".join(example.replace("/registry/secrets/shop/password", KEY.decode()).split())
             expected = expected.replace("20261223-125659-af9590", "gcm")
             assert await message_of(api.get(f"{SECRETS}/one")) == expected
