@@ -22,7 +22,11 @@ class BusError(KubusError):
 
 
 class Unavailable(BusError):
-    """No peer was reachable, or the peer disconnected before it replied."""
+    """No peer was reachable, or the peer disconnected before it replied.
+
+    If the datastore has no quorum, the message names the missing actors, and the exception is also a DeadlineExceeded
+    or an ApiError. A write may still take effect. A plain Unavailable is not a KubusTimeoutError.
+    """
 
     code = "unavailable"
 
@@ -34,7 +38,10 @@ class DeadlineExceeded(BusError, KubusTimeoutError):
 
 
 class Overloaded(BusError):
-    """The peer has reached a load limit. `detail` is {"retry_after_ms": int}."""
+    """The peer has reached a load limit. `detail` is {"retry_after_ms": int}.
+
+    Retry after `retry_after_ms`.
+    """
 
     code = "overloaded"
 
@@ -45,7 +52,10 @@ class Overloaded(BusError):
 
 
 class LeadershipLostError(BusError):
-    """The sender's term as a leader has ended, so its write was refused. A retry in that term fails too."""
+    """The sender's term as a leader has ended, so its write was refused. A retry in that term fails too.
+
+    The work of `Actor.lead` must end before the actor can lead again.
+    """
 
 
 class Refused(BusError):
@@ -67,7 +77,10 @@ class StreamLost(BusError):
 
 
 class RemoteError(BusError):
-    """An application-level error from the request handler. `kind` identifies the error and `detail` holds its data."""
+    """An application-level error from the request handler. `kind` identifies the error and `detail` holds its data.
+
+    A custom actor's method can raise it, as in `RemoteError(message, detail, kind)`.
+    """
 
     code = "remote"
 

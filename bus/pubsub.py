@@ -29,7 +29,10 @@ MAX_UNREAD_HINTS = 10_000  # per subscriber; beyond this the oldest are dropped 
 
 @dataclass(frozen=True, slots=True)
 class Hint:
-    """A published notification. If `body` is None, it only reports that earlier notifications were lost."""
+    """A published notification. If `body` is None, it only reports that earlier notifications were lost.
+
+    It has a `topic`, a `sender` and a `body`. `gap` is set if you may have missed earlier notifications.
+    """
 
     topic: str
     sender: str

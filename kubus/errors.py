@@ -6,7 +6,10 @@ They derive only from `Exception`, so adding them to a class changes no existing
 
 
 class KubusError(Exception):
-    """The base class of Kubus' exceptions. A wrong argument can also raise a built-in one, such as ValueError."""
+    """The base class of Kubus' exceptions. A wrong argument can also raise a built-in one, such as ValueError.
+
+    An argument that would have no effect, such as `gap_s` without a probe, counts as wrong.
+    """
 
 
 class KubusTimeoutError(KubusError):

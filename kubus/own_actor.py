@@ -95,6 +95,10 @@ def method(function: Any = None, /, *, roles: Iterable[str] = ()) -> Any:
     `roles` lists the allowed callers, such as `["cli", "shop"]`. By default, users and custom actors may call it.
     Built-in actors may not, because their keys on other machines would grant access. Arguments and results are plain
     data or dataclasses. Arguments are validated against the annotations.
+
+    The caller receives a BusError that the method raises, and an ApiError as a RemoteError. Any other exception
+    restarts the actor, and the call fails with a BusError that names it. If a result cannot be sent, only that call
+    fails.
     """
 
     def marked[Function: Callable[..., Any]](function: Function) -> Function:
@@ -107,9 +111,29 @@ def method(function: Any = None, /, *, roles: Iterable[str] = ()) -> Any:
 class Actor(RuntimeActor):
     """The base class of custom actors. Override `start`, `stop` and `inspect` as needed.
 
-    name, log, clock   the actor's name, a logger for logs/NAME.log, and its clock
-    dir                the actor's private directory in the data directory
-    api                a Kubernetes API client, authorized by RBAC as the user `kubus:ROLE`
+    `name`, `clock`   the actor's name, and a clock that a test can advance
+    `log`             a structured logger for logs/NAME.log, as in `log.info("done", key=key)`
+    `dir`             the actor's private directory in the data directory, which persists across restarts
+    `api`             an `ApiClient`, authorized by RBAC as the user `kubus:ROLE`
+
+    A subclass can define `__init__(self)` and its own attributes. Besides the documented members, only these names are
+    reserved: `fail`, `failpoints`, `request_stop`, `pending_work`, `clock_type`, `changed_revision` and
+    `datastore_revision`. Overwriting a member with another kind of value logs a warning, or raises TypeError for `log`
+    and `inspect`.
+
+    If `__init__` raises anything but OSError, `kubus up` fails, and the actor is retried every 30 s. Elsewhere, an
+    exception restarts the actor, unless a method's caller receives it or `reconcile` retries it.
+
+    If root starts the cluster, each role runs as a separate Linux user, whose ID `kubus status` shows. The IDs begin at
+    `custom_actor_user`. Such an actor has `dir` as its $HOME, and cannot use `kubus.connect()`, the administrator's
+    kubeconfig or ports below 1024. It uses `call` and `api` instead. The start fails if that user cannot read Python or
+    Kubus. If Kubus cannot confine the actor for another reason, the actor runs as root and `kubus up` prints the
+    reason. If you have set `custom_actor_user`, the start fails then too.
+
+    If only root can read the directory with the actor's code, the actor runs from a copy that Kubus makes at each
+    start. The copy has the top-level package, the modules that it imports from `python_path`, and the data files that
+    are world-readable and not hidden. If the actor needs other files or uses `importlib`, make the code's directory and
+    its files world-readable.
     """
 
     clock_type = ClusterClock
@@ -188,6 +212,8 @@ class Actor(RuntimeActor):
 
         `topic` is `ROLE` or `ROLE.PREFIX`. An event with `gap` set and no body means that events may have been lost,
         because the publisher has restarted or the subscriber is too slow. Raises ValueError for an unknown role.
+
+        The publisher can be on any machine. A subscriber is too slow if its unread events exceed 1 MB.
         """
         role, roles = topic.partition(".")[0], sorted(self.__callers - OPERATOR_ROLES)
         if role not in roles:
@@ -265,6 +291,9 @@ class Actor(RuntimeActor):
         namespace of `informer`.
 
         You can also add keys to `queue`. It keeps them for the next call, such as that of a later term as the leader.
+
+        If an object changes before the delay that `work` has returned is over, `work` is called earlier, and its new
+        result replaces the delay.
         """
         if stuck_after_s is not None and not 0 < stuck_after_s < math.inf:
             raise ValueError(f"stuck_after_s must be a positive, finite number, not {stuck_after_s}")
@@ -308,6 +337,8 @@ class Actor(RuntimeActor):
         When leadership is lost, `work` is cancelled, `reconcile` stops processing keys, and the datastore refuses the
         writes that they have begun with `api`. The election uses the Lease named `lease`, by default after the role, in
         `namespace`.
+
+        This protection does not cover a task that outlives `work`.
         """
         times = cluster_config_from_settings(super().setup.settings).controllers
         elector = self.__elector = AccessAwareElector(

@@ -20,6 +20,8 @@ MAX_OUTPUT_LINES, MAX_OUTPUT_LENGTH = 20, 4000  # enough for a traceback; the en
 
 
 class Outcome(StrEnum):
+    """Whether a test has passed, has failed or is inconclusive."""
+
     PASSED = "passed"
     FAILED = "failed"
     INCONCLUSIVE = "inconclusive"
@@ -73,6 +75,8 @@ class Verdict(msgspec.Struct, frozen=True):
     """The result of a test. `reasons` has the failed checks, or the causes of an inconclusive result.
 
     Raises ValueError for a pass without sufficient evidence, and for any other outcome without a reason.
+
+    Its other attributes include `outcome`, `evidence` and `output`.
     """
 
     outcome: Outcome

@@ -81,6 +81,9 @@ class Informer[ObjectT: ReadOnlyObject = Object]:
     """A cache of one resource that a watch keeps up to date. A custom actor gets one from `Actor.informer`.
 
     A key is `NAMESPACE/NAME`, or `NAME` for a cluster-scoped object. Objects share values, so never modify them.
+
+    If a CRD is deleted or no longer serves any version, the informer drops its objects. If the CRD only stops serving
+    the informer's version, the cached objects keep their last state.
     """
 
     def __init__(

@@ -62,6 +62,9 @@ class WorkQueue:
     """A queue of keys to reconcile. A worker calls `key = await get()`, processes the key and calls `done(key)`.
 
     `clock` times the delays, so a custom actor passes `self.clock`.
+
+    To reconcile an object after an event outside the API, pass `WorkQueue(self.clock)` to `Actor.reconcile`, and add
+    the object's key. Two workers never hold the same key.
     """
 
     def __init__(self, clock: Clock, limiter: RetryLimiter | None = None, *, name: str = "reconcile"):
@@ -103,7 +106,10 @@ class WorkQueue:
         return key in self._dirty
 
     def add(self, key: Any) -> None:
-        """Queue `key`, unless it is already waiting. A key that is being processed is queued again afterwards."""
+        """Queue `key`, unless it is already waiting. A key that is being processed is queued again afterwards.
+
+        This does not cancel a delay of the key.
+        """
         if self._tracer.is_on:
             self.keep_causes(key)
         if self._closed or key in self._dirty:

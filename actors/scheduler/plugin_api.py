@@ -15,7 +15,10 @@ if TYPE_CHECKING:
 
 @dataclass(frozen=True, slots=True)
 class PodState:
-    """A Pod and its effective resource requests. Amounts are as in `NodeState`."""
+    """A Pod and its effective resource requests. Amounts are as in `NodeState`.
+
+    `pod` is the typed object, and `requests` has the amounts.
+    """
 
     pod: Pod
     requests: Mapping[str, int]
@@ -27,6 +30,8 @@ class NodeState:
 
     Amounts are integers by resource name: millicores of `cpu`, bytes of `memory`, the number of `pods`, and so on. Any
     other name yields 0.
+
+    `name` is the node's name, `node` its object, and `pods` its Pods. `allocatable` and `requested` are amounts.
     """
 
     name: str
@@ -37,13 +42,19 @@ class NodeState:
 
 
 class FilterPlugin(ABC):
-    """A rule that keeps Pods off nodes. List the class in `scheduler.plugins` in the config."""
+    """A rule that keeps Pods off nodes. List the class in `scheduler.plugins` in the config.
+
+    The scheduler creates one instance for each profile, with the `args` of the plugin's `pluginConfig` as keyword
+    arguments. It caches no result. A class can extend both `FilterPlugin` and `ScorePlugin`.
+    """
 
     @abstractmethod
     def filter(self, pod: PodState, node: NodeState) -> str | None:
         """Return None if `pod` may run on `node`, or else the reason, such as "node(s) had no GPU".
 
         It is called for the nodes that pass the built-in filters, and in preemption with possible victims removed.
+
+        If Pods are nominated to the node, it must pass both with and without them.
         """
 
 

@@ -42,7 +42,10 @@ VERSION_TOO_LARGE = "ResourceVersionTooLarge"  # the cause of a 504 from a serve
 
 
 class ApiError(KubusError):
-    """An error response of the Kubernetes API. `retry_after_s` is set for transient errors."""
+    """An error response of the Kubernetes API. `retry_after_s` is set for transient errors.
+
+    It has the response's `code`, `reason`, `message` and `details`.
+    """
 
     def __init__(self, code: int, reason: str, message: str, details: dict[str, Any] | None = None):
         super().__init__(message)

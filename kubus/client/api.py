@@ -24,7 +24,10 @@ LIBRARY_PACKAGES = ("kubus", "asyncio", "contextlib")  # a warning points at the
 
 
 class ApiWarning(UserWarning):
-    """A warning of the API server, such as one about an unknown field. It does not mean that the request failed."""
+    """A warning of the API server, such as one about an unknown field. It does not mean that the request failed.
+
+    A custom actor logs the warning instead.
+    """
 
 
 def warn_caller(message: str) -> None:

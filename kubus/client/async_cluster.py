@@ -1,4 +1,4 @@
-"""`AsyncCluster`, the implementation of the Python client. See docs/reference/python-api.md."""
+"""`AsyncCluster`, the implementation of the Python client."""
 
 import os
 from collections.abc import Mapping, Sequence
@@ -76,6 +76,8 @@ class AsyncCluster(ObjectMethods, FaultMethods):
 
     async def restart(self, actor: str, *, timeout_s: float = RESTART_TIMEOUT_S) -> None:
         """Restart an actor, or those of a node, as `kubus restart` does. Raises CommandFailedError with the cause.
+
+        The restart is graceful, and the call returns when the actors serve again.
 
         Args:
             actor: A name such as "state@m1", a role or a node.

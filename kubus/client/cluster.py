@@ -26,8 +26,29 @@ if TYPE_CHECKING:
 class Cluster(connection.SyncConnection):
     """A running cluster, as returned by `kubus.connect()`. Its methods also work inside a running event loop.
 
-    A `resource` is a name such as "pods", "deploy" or "deployments.apps", or a `ResourceName`, which also gives the
-    objects a static type. See docs/reference/python-api.md.
+    Threads and forked processes can share a `Cluster`, but not its iterators. If many API requests are in flight,
+    further ones wait in a queue. On a control-plane machine, the methods for actors reach the actors of all machines.
+
+    A `resource` is a name as in kubectl, such as "pods", "deploy" or "deployments.apps", or a `ResourceName`, which
+    also gives the objects a static type. Objects are plain dicts. To select a version, append it, as in
+    "widgets.example.com/v1alpha1". Without a version, `PLURAL.GROUP` selects `v1` if the cluster serves it, and other
+    forms select the preferred version.
+
+    You can name one object in three ways: `get("deploy", "web")`, `get("deploy/web")` or `get(obj)`. With the last two,
+    pass the namespace as a keyword. Cluster-scoped resources ignore the namespace. A name or namespace is invalid if it
+    is empty, is `.` or `..`, or contains `/` or `%`. The call then raises ApiError with the code 404, and changes
+    nothing.
+
+    `timeout_s` limits a whole call, although finding the cause of a failure can take a few seconds more. For `stream`
+    and for faults, it limits only the start. Every timeout is a KubusTimeoutError, and also has the class below:
+
+    `wait`                          60 s by default, WaitError
+    `exec`                          60 s, CommandFailedError
+    `settle`, `advance_time`        60 s, TimeoutError
+    `watch`, `tap`                  no limit, TimeoutError
+    `run`, `kubectl`, `actor_log`   60 s, `subprocess.TimeoutExpired`
+    `restart`, `build`, `load`      600 s, `subprocess.TimeoutExpired`
+    other methods                   mostly 10 s for each request, DeadlineExceeded or Unavailable
     """
 
     _async: AsyncCluster
@@ -137,6 +158,9 @@ class Cluster(connection.SyncConnection):
         """Replace an object, and return its new state.
 
         `update(obj)` and `update(resource, obj)` raise ApiError if the object has changed since it was read.
+
+        Raises ValueError if a new status has had no effect because it needs `subresource="status"`, or if `change`
+        returns a partial object instead of modifying its argument. By default, conflicts are retried for 60 s.
 
         Args:
             resource: An object, a "KIND/NAME", or a resource such as "pods".
@@ -289,5 +313,7 @@ def connect(data_dir: str | os.PathLike[str] | None = None, *, name: str | None 
     """Connect to the cluster in `data_dir` or with this `name`. The default is that of the command line.
 
     Raises NotRunning, or ValueError if the name is invalid or both arguments are given.
+
+    The caller needs access to the data directory.
     """
     return Cluster(select_data_dir(data_dir, name))

@@ -14,7 +14,10 @@ COMMAND_LINE = (sys.executable, "-m", "kubus.cli.main")
 
 
 class CommandFailedError(AssertionError, KubusError):
-    """A command has failed. `status` is its exit status, or None if it timed out. The message contains its output."""
+    """A command has failed. `status` is its exit status, or None if it timed out. The message contains its output.
+
+    The output is also in `stdout` and `stderr`.
+    """
 
     def __init__(self, message: str, status: int | None = None, stdout: str = "", stderr: str = "") -> None:
         super().__init__(message)

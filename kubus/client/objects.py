@@ -34,7 +34,11 @@ Patch = ReadOnlyObject | Sequence[ReadOnlyObject]
 
 
 class WaitError(AssertionError, KubusTimeoutError):
-    """`wait` has timed out, or its Job or Pod has failed. `verdict` has the causes and the subject's last output."""
+    """`wait` has timed out, or its Job or Pod has failed. `verdict` has the causes and the subject's last output.
+
+    `object_yaml` is the object's last state, and `diagnoses` has a `Diagnosis` for each object that does not work.
+    A successful wait is reported to the Python logger `kubus` instead.
+    """
 
     verdict: Verdict
     diagnoses: tuple[Diagnosis, ...] = ()  # of the awaited objects that do not work
@@ -153,6 +157,9 @@ class ObjectMethods(AsyncConnection):
 
         `update(obj)` and `update(resource, obj)` raise ApiError if the object has changed since it was read.
 
+        Raises ValueError if a new status has had no effect because it needs `subresource="status"`, or if `change`
+        returns a partial object instead of modifying its argument. By default, conflicts are retried for 60 s.
+
         Args:
             resource: An object, a "KIND/NAME", or a resource such as "pods".
             name: The object or its name, if the first argument is only a resource.
@@ -232,6 +239,9 @@ class ObjectMethods(AsyncConnection):
 
         Without `propagation`, the resource's default applies, which for a Job keeps its Pods and causes a warning.
 
+        A manifest's objects are deleted in reverse order. If a deletion fails, the others continue, and the first
+        ApiError is raised at the end. A string that is both a "KIND/NAME" and an existing path raises ValueError.
+
         Args:
             resource: An object, a "KIND/NAME", a resource, or a manifest as for `apply`. A directory must be a `Path`.
             name: The object's name, if the first argument is only a resource.
@@ -278,6 +288,8 @@ class ObjectMethods(AsyncConnection):
         resume. In the asyncio form, it starts before the later calls of this client; await it if another client acts.
 
         If the watch cannot start, the blocking call raises the error.
+
+        In "widgets/v1", the second part is read as a version and not as a name.
 
         Args:
             resource: An object, a "KIND/NAME", or a resource such as "pods".

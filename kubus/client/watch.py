@@ -22,7 +22,10 @@ RESUME_DELAY_S = 0.1  # keeps a watch that fails at once from using a whole core
 
 
 class WatchEvent[ObjectT: ReadOnlyObject = Object](NamedTuple):
-    """A change of an object. For a deletion, `object` is its last state."""
+    """A change of an object. For a deletion, `object` is its last state.
+
+    Its `type` is "ADDED", "MODIFIED" or "DELETED".
+    """
 
     type: Literal["ADDED", "MODIFIED", "DELETED"]
     object: ObjectT

@@ -65,7 +65,10 @@ class ContainerLog:
 
 @dataclasses.dataclass(frozen=True)
 class Diagnosis:
-    """The health of an object. `causes` begins with the object's own state, and ends with what must change."""
+    """The health of an object. `causes` begins with the object's own state, and ends with what must change.
+
+    Its other attributes include `health`, `notes` and `log`.
+    """
 
     health: Health
     causes: tuple[Cause, ...]

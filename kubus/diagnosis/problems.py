@@ -34,7 +34,10 @@ Finding = tuple[Object, Diagnosis]
 
 @dataclass(frozen=True)
 class Problem:
-    """An object that does not work, or whose packets are dropped. `str()` has its health, the cause and the error."""
+    """An object that does not work, or whose packets are dropped. `str()` has its health, the cause and the error.
+
+    It has a `resource`, `namespace`, `name` and `diagnosis`. For a failing custom actor, `resource` is "actor".
+    """
 
     resource: str  # such as `deployments.apps`
     namespace: str  # empty for a cluster-scoped object

@@ -136,6 +136,8 @@ class FindingGroup:
 @notices_checks
 @dataclass
 class Report:
+    """The result of a fault exploration. See docs/reference/exploration.md."""
+
     outcomes: list[Outcome] = field(default_factory=list)
     planned: int = 0
     conduct: ConductReport | None = None

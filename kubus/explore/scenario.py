@@ -40,7 +40,10 @@ Function = Callable[[ResettableCluster], object]
 
 
 class ExplorationError(KubusError):
-    """The exploration cannot run. The message is for the user."""
+    """The exploration cannot run. The message is for the user.
+
+    Either the scenario is invalid, or the operator cannot complete it even without faults.
+    """
 
 
 class _InvalidEntryError(ExplorationError):

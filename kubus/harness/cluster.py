@@ -21,7 +21,7 @@ INSPECTOR_IDENTITY = "cli@clean-state"  # the supervisor of a container relays o
 
 
 class ResettableCluster(TemporaryCluster):
-    """A `kubus.Cluster` for tests. See docs/reference/python-api.md."""
+    """A `kubus.Cluster` for tests, which can be reset to a baseline."""
 
     def __init__(
         self,
@@ -52,7 +52,15 @@ class ResettableCluster(TemporaryCluster):
             raise
 
     def picture(self) -> str:
-        """Return diagnostics for a failed test: actors, custom resources, Warning Events, logs and history."""
+        """Return diagnostics for a failed test: actors, custom resources, Warning Events, logs and history.
+
+        This is the section "the cluster" in a test's report. It also has denied requests, unready Pods and workloads,
+        and the test's last 25 writes.
+
+        In the report and in the errors of `wait`, the values of Secrets are replaced with `<redacted>`, with the same
+        limits as in a diagnosis. The test's own output is not redacted, nor is that of `logs`, `exec` and `run`. While
+        the API server is down, the actors' logs are not redacted either.
+        """
         actors = {"Actors": self._describe_actors()}
         objects, redactor = self._with_api(failure_report.read_api_sections)
         history = {} if failure_report.INCOMPLETE in objects else {"Recent history": self._describe_history()}

@@ -13,7 +13,10 @@ if TYPE_CHECKING:
 
 
 class Cluster(cluster.ResettableCluster):
-    """A `kubus.Cluster` for tests, which can also explore faults. See docs/guides/pytest.md."""
+    """A `kubus.Cluster` for tests, which can also explore faults. See docs/guides/pytest.md.
+
+    The fixtures `kubus_cluster` and `kubus_session_cluster` return it. `kubernetes_version` is the cluster's version.
+    """
 
     def explore(self, command: Sequence[str | os.PathLike[str]] = (), **options: Any) -> Report:
         """Run an operator through a scenario once for each fault. Raises AssertionError unless it passes.

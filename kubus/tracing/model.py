@@ -15,7 +15,10 @@ SpanKind = Literal["request", "commit", "work", "call", "wait"]
 
 
 class NoTraceError(LookupError, KubusError):
-    """Tracing is off, or no such change was recorded. The message says which, and what to do."""
+    """Tracing is off, or no such change was recorded. The message says which, and what to do.
+
+    `diagnosis` is set if the object exists.
+    """
 
     diagnosis: Diagnosis | None = None  # of the object, if it exists
 
@@ -42,7 +45,10 @@ class Span:
 
 @dataclasses.dataclass(frozen=True)
 class Trace:
-    """A change and all that it caused. `str()` returns it as a tree."""
+    """A change and all that it caused. `str()` returns it as a tree.
+
+    Its attributes include `diagnosis`, `spans`, `waiting_for` and `gaps`.
+    """
 
     spans: tuple[Span, ...]  # depth first, with the root first and the children of a span in the order of their starts
     waiting_for: tuple[str, ...] = ()  # what an unfinished change waits for, in sentences

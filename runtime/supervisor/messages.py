@@ -76,6 +76,11 @@ class ReleaseRequest(Request, frozen=True, array_like=True, gc=False):
 
 
 class ChildStatus(Record, frozen=True, array_like=True, gc=False):
+    """A process of the cluster, with its `name`, `role`, `node`, `pid`, `health`, `leader` and `restarts`.
+
+    `uptime_s` is its age, and `reason` explains why it does not serve.
+    """
+
     name: str
     role: str
     node: str
@@ -106,6 +111,8 @@ class SupervisorStatus(Record, frozen=True, array_like=True, gc=False):
 
 
 class Status(Record, frozen=True, array_like=True, gc=False):
+    """The status of the supervisor, and a `ChildStatus` for each process."""
+
     supervisor: SupervisorStatus
     actors: list[ChildStatus]
 

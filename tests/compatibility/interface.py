@@ -113,7 +113,7 @@ def python_api() -> Interface:
     """Return the public Python names, with those members and constructors of classes that the manual shows."""
     code = _code_in_manual()
     shown = set(re.findall(r"\w+", code))
-    listed = set(re.findall(r"`(?:async )?(\w+)[`(]", PYTHON_API_PAGE.read_text()))
+    listed = set(re.findall(r"`(?:async )?(\w+)[`(]", _site_text(PYTHON_API_PAGE)))
     names = [*(f"kubus:{name}" for name in importlib.import_module("kubus").__all__), BUS_CLIENT, FIXTURE_CLASS]
     found = {name: parameters(resolve(name)) for name in (*names, *_api_types())}
     for name in names:
@@ -125,9 +125,14 @@ def python_api() -> Interface:
     return dict(sorted(found.items()))
 
 
+def _site_text(page: Path) -> str:
+    """Return a page with its generated parts, as `tests.support.pages.site_text` does."""
+    return re.sub(r"<!-- generated: (\S+:\w+) -->", lambda line: pkgutil.resolve_name(line[1])(), page.read_text())
+
+
 def _code_in_manual() -> str:
     pages = [Path("README.md"), *(page for page in Path("docs").rglob("*.md") if "internals" not in page.parts)]
-    spans = [span for page in pages for span in re.findall(r"(?s)```.*?```|`[^`]+`", page.read_text())]
+    spans = [span for page in pages for span in re.findall(r"(?s)```.*?```|`[^`]+`", _site_text(page))]
     return "\n".join([*spans, *(file.read_text() for file in Path("examples").rglob("*.py"))])
 
 

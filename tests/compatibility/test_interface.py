@@ -97,6 +97,13 @@ def test_a_new_record_has_what_the_manual_imports_and_no_internal_name(monkeypat
     assert names["kubus:Timeline"] == [interface.NOT_CALLABLE]
 
 
+def test_a_new_record_keeps_the_python_names_of_the_release(monkeypatch):
+    """A record has only the names that the manual or a docstring shows, so a shorter text could withdraw a promise."""
+    monkeypatch.chdir(ROOT)
+    names = interface.python_api()
+    assert [name for name in RELEASED if ":" in name and name not in names and f"{name} is gone" not in BREAKS] == []
+
+
 def test_new_config_keys_are_not_recorded_unless_they_are_set():
     """The previous release reads the recorded config after a rollback, and rejects unknown keys."""
     config = msgspec.to_builtins(msgspec.convert({"nodes": {"m1": {"roles": []}}}, ClusterConfig))

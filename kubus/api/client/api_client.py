@@ -82,6 +82,8 @@ def current_term() -> Term | None:
 
 
 class ObjectList[ObjectT: ReadOnlyObject = Object](TypedDict):
+    """A List of the API, whose `items` are the objects."""
+
     apiVersion: str
     kind: str
     metadata: Object
@@ -89,7 +91,11 @@ class ObjectList[ObjectT: ReadOnlyObject = Object](TypedDict):
 
 
 class ApiClient:
-    """A client that sends each request to any one of the API servers at `endpoints`."""
+    """A client that sends each request to any one of the API servers at `endpoints`.
+
+    A `resource` is a plural with its group, and selects its version as in `Cluster`. The methods raise ApiError if a
+    request fails, and Overloaded if it has waited for 7.5 s in the client's queue.
+    """
 
     def __init__(self, client: Client, endpoints: Sequence[str]):
         self._servers = Servers(client, endpoints)

@@ -66,7 +66,10 @@ EvidenceCallback = Callable[[str], None]
 
 
 class ActorFaultProof(NamedTuple):
-    """The actors in which a fault has taken effect, and what was observed."""
+    """The actors in which a fault has taken effect, and what was observed.
+
+    These are the attributes `actors` and `evidence`.
+    """
 
     actors: list[str]
     evidence: str

@@ -32,7 +32,10 @@ class _Proof(NamedTuple):
 
 
 class FaultProof(_Proof):
-    """The Pods in which a fault has taken effect, as NAMESPACE/NAME, and what their kubelets have observed."""
+    """The Pods in which a fault has taken effect, as NAMESPACE/NAME, and what their kubelets have observed.
+
+    These are the attributes `pods` and `evidence`.
+    """
 
     # These are no fields, because callers unpack the pair.
     struck: Sequence[str] = ()  # the chosen Pods without their peers

@@ -43,7 +43,10 @@ Renewal = Callable[[], Awaitable[None]]
 
 
 class NoEffectError(KubusError):
-    """An injected fault did not take effect. The message gives the reason."""
+    """An injected fault did not take effect. The message gives the reason.
+
+    It is also raised if a fault ends before its `with` block does.
+    """
 
 
 class FaultsStoppedError(NoEffectError):

@@ -173,6 +173,8 @@ class AsyncConnection:
 
         The supervisor restarts the process if it exits. Raises BusError, or ValueError for an invalid signal.
 
+        A killed process no longer counts as `serving`.
+
         Args:
             actor: A name such as "state@m1", or a role that only one actor has.
             signal: The signal's number or name, such as "TERM".
@@ -188,6 +190,15 @@ class AsyncConnection:
 
         Events published between this call and the first iteration are not lost. The iterator raises TimeoutError
         `timeout_s` after this call.
+
+        If a machine joins or starts later, its events are included within seconds, and the first has `gap` set. The
+        topics and their bodies are:
+
+        `supervisor.lifecycle`   a process's `name`, `pid`, `detail` and `what`, which is `starting`, `serving`,
+                                 `unhealthy`, `killed`, `exited`, `failed`, `stopping` or `stopped`
+        `state.commits`          the `revision` and the number of `keys` of one or more commits of the datastore
+        `apiserver.requests`     a request's `user`, `method`, `path` and `status`, at most every 0.1 s
+        `ROLE.TOPIC`             the value that a custom actor has published
         """
         deadline_s = None if timeout_s is None else asyncio.get_running_loop().time() + timeout_s
         survey = await self._machines.survey()
@@ -291,7 +302,10 @@ class AsyncConnection:
         return datetime.datetime.fromtimestamp(last["now_s"], datetime.UTC)
 
     async def close(self) -> None:
-        """Close the connections. The cluster keeps running."""
+        """Close the connections. The cluster keeps running.
+
+        A reader that waits for the next item of a watch or another stream gets RuntimeError, so end such readers first.
+        """
         if self._pid == os.getpid():
             self._opened.close()
 
@@ -467,7 +481,10 @@ class SyncConnection:
     tap = blocking_iterator(AsyncConnection.tap)
 
     def close(self) -> None:
-        """Close the connections. The cluster keeps running."""
+        """Close the connections. The cluster keeps running.
+
+        A reader that waits for the next item of a watch or another stream gets RuntimeError, so end such readers first.
+        """
         self._pool.close()
         if self._async._pid == os.getpid():
             self._opened.close()

@@ -94,7 +94,10 @@ BALANCER_ROLE = "balancer"  # as an actor's name, it means the first balancer, f
 
 
 class NotRunning(Unavailable):
-    """No cluster runs on the data directory."""
+    """No cluster runs on the data directory.
+
+    It is also raised if the Docker container of the node that you call is not running.
+    """
 
 
 class UnknownActorError(Refused):
@@ -123,7 +126,10 @@ def find_actor(names: Collection[str], wanted: str) -> str:
 
 
 class MethodInfo(NamedTuple):
-    """A method of an actor. `records` defines each record that `signature` refers to, as `NAME(FIELDS)`."""
+    """A method of an actor. `records` defines each record that `signature` refers to, as `NAME(FIELDS)`.
+
+    It has a `name`, and `stream` says whether it streams its replies.
+    """
 
     name: str
     signature: str  # in Python syntax, such as `(name: str) -> str`

@@ -1,4 +1,4 @@
-"""The arguments of a custom actor's `reconcile`, and the table in python-api.md of what its exceptions do."""
+"""The arguments of a custom actor's `reconcile`, and what its exceptions do."""
 
 import asyncio
 

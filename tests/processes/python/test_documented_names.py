@@ -40,9 +40,9 @@ def test_raised_exceptions_are_public_or_built_in():
 
 
 def test_reference_lists_exactly_the_public_exceptions():
-    table = REFERENCE.read_text().partition("## Exceptions")[2].partition("\n#")[0]
+    table = site_text(REFERENCE).partition("## Exceptions")[2].partition("\n## ")[0]
     public = {name for name in kubus.__all__ if is_exception(getattr(kubus, name))}
-    assert set(re.findall(r"^\| `(\w+)", table, re.M)) == public
+    assert set(re.findall(r"^### kubus\.(\w+)", table, re.M)) == public
 
 
 def test_examples_of_the_package_help_are_excerpts_of_the_tested_guide():

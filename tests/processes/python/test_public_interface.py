@@ -8,12 +8,11 @@ import kubus
 from kubus.runtime.release import VERSION
 from kubus.runtime.user_modules import signature_of
 from kubus.testing.cluster import Cluster as Fixture
-from tests.support.pages import ROOT
+from tests.tools.python_reference import public_members
 
-REFERENCE = (ROOT / "docs/reference/python-api.md").read_text()
 EXPORTED = [getattr(kubus, name) for name in kubus.__all__]
 CLIENTS = (kubus.Cluster, kubus.AsyncCluster, Fixture)
-# Kubus itself uses further methods of these classes. Only those in their section of the reference are public.
+# Kubus itself uses further methods of these classes. Only those in the reference are public.
 SHARED = (kubus.Actor, kubus.ApiClient, kubus.Informer, kubus.WorkQueue)
 # The types of Python and of kubus.api_types, and the aliases of dicts.
 OTHER_TYPES = """None Any Path Task Callable Collection Iterator AsyncIterator AsyncGenerator AbstractContextManager
@@ -23,10 +22,9 @@ OTHER_TYPES = """None Any Path Task Callable Collection Iterator AsyncIterator A
 def public_functions():
     found = set(filter(inspect.isfunction, EXPORTED))
     for kind in (*CLIENTS, *SHARED, kubus.FilterPlugin, kubus.ScorePlugin):
-        section = REFERENCE.partition(f"\n## {kind.__name__}\n")[2].partition("\n## ")[0]
         for name, member in inspect.getmembers(kind):
             function = member.fget if isinstance(member, property) else member
-            is_public = re.search(rf"`(async )?{name}\(", section) if kind in SHARED else True
+            is_public = name in public_members(kind.__name__) if kind in SHARED else True
             if inspect.isfunction(function) and is_public and not name.startswith("_"):
                 found.add(inspect.unwrap(function))
     assert {"connect", "wait", "isolate", "reconcile", "by_index"} <= {each.__name__ for each in found}
