@@ -9,6 +9,7 @@ image_store          looks up, pulls and removes images through the CRI
 image_cache/         keeps pulled layers for all of a user's clusters
 registries, toml     write the mirrors and certificates of registries
 registry_logins      the credentials for pulls
+linked_images        shares the blobs of images between the nodes of a machine
 image_sharing        passes imported images on to new nodes
 unsynced_images      protects images from a power loss
 paths                the files and sockets of a node's containerd

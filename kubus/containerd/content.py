@@ -70,21 +70,21 @@ async def read_blob(connection: Connection, blob: Blob) -> AsyncIterator[bytes]:
 
 
 async def write_blob(
-    connection: Connection, blob: Blob, file: IO[bytes], labels: Mapping[str, str] | None = None
+    connection: Connection, blob: Blob, file: IO[bytes] | None, labels: Mapping[str, str] | None = None
 ) -> None:
     """Store a blob under the connection's lease, or add the labels to an existing one. Raises ContainerRuntimeError.
 
     containerd verifies the size and the digest.
     """
+    chunk_bytes = min(max(blob.size // CHUNKS_PER_BLOB, MIN_UPLOAD_CHUNK_BYTES), MAX_UPLOAD_CHUNK_BYTES)
     write_request = partial(
         content_pb2.WriteContentRequest, ref=f"{connection.lease}-{blob.digest}", total=blob.size, expected=blob.digest
     )
-    chunk_bytes = min(max(blob.size // CHUNKS_PER_BLOB, MIN_UPLOAD_CHUNK_BYTES), MAX_UPLOAD_CHUNK_BYTES)
 
     async def requests() -> AsyncIterator[content_pb2.WriteContentRequest]:
         yield write_request(action=content_pb2.STAT)  # fails if containerd has the blob
-        offset = 0
-        while data := await asyncio.to_thread(file.read, chunk_bytes):
+        offset = 0 if file else blob.size
+        while file and (data := await asyncio.to_thread(file.read, chunk_bytes)):
             yield write_request(action=content_pb2.WRITE, offset=offset, data=data)
             offset += len(data)
         yield write_request(action=content_pb2.COMMIT, offset=offset, labels=labels)
@@ -93,7 +93,16 @@ async def write_blob(
         await connection.send_all("Content.Write", requests(), LAYER_TIMEOUT_S)
     except AlreadyExistsError:
         await add_to_lease(connection, "content", blob.digest)
-        if labels:
-            update = content_pb2.UpdateRequest(info=content_pb2.Info(digest=blob.digest, labels=labels))
-            update.update_mask.paths.extend(f"labels.{key}" for key in labels)
-            await connection.call("Content.Update", update, METADATA_TIMEOUT_S)
+        await add_labels(connection, blob, labels or {})
+
+
+async def register_blob(connection: Connection, blob: Blob, labels: Mapping[str, str]) -> None:
+    """Like `write_blob`, for a blob whose file is in the content store's directory. containerd does not read it."""
+    await write_blob(connection, blob, None, labels)
+
+
+async def add_labels(connection: Connection, blob: Blob, labels: Mapping[str, str]) -> None:
+    if labels:
+        update = content_pb2.UpdateRequest(info=content_pb2.Info(digest=blob.digest, labels=labels))
+        update.update_mask.paths.extend(f"labels.{key}" for key in labels)
+        await connection.call("Content.Update", update, METADATA_TIMEOUT_S)

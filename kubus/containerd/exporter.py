@@ -39,7 +39,7 @@ async def list_image_sizes(socket: Path) -> dict[str, int]:
             sizes = {image.name: 0 for image in response.images if not image.name.startswith("sha256:")}
             for name in sizes:
                 with contextlib.suppress(NotInRuntimeError, RuntimeRejectedError, ArchiveError):  # an export reports it
-                    sizes[name] = sum(blob.size for blob in (await _find_blobs(connection, name)).all)
+                    sizes[name] = sum(blob.size for blob in (await find_blobs(connection, name)).all)
             return sizes
 
 
@@ -54,7 +54,7 @@ async def find_image_id(socket: Path, reference: str) -> str:
         response = await connection.call("Images.List", images_pb2.ListImagesRequest(), LIST_TIMEOUT_S)
         for name in (image.name for image in response.images if split_reference(image.name)[0] == repository):
             with contextlib.suppress(NotInRuntimeError, RuntimeRejectedError, ArchiveError):  # removed or incomplete
-                blobs = await _find_blobs(connection, name)
+                blobs = await find_blobs(connection, name)
                 if any(manifest.digest == digest for manifest in blobs.manifests):
                     return blobs.config.digest
     return ""
@@ -76,7 +76,7 @@ async def stream_archive(socket: Path, names: Iterable[str]) -> AsyncGenerator[b
         async with connect(socket) as connection:
             for name in names:
                 with _translate_errors(f"export {name}"):
-                    images[name] = await _find_blobs(connection, name)
+                    images[name] = await find_blobs(connection, name)
                     for blob in images[name].all:
                         if blob.digest not in written:
                             written.add(blob.digest)
@@ -90,7 +90,7 @@ async def stream_archive(socket: Path, names: Iterable[str]) -> AsyncGenerator[b
     yield bytes(2 * tarfile.BLOCKSIZE)
 
 
-async def _find_blobs(connection: Connection, name: str) -> ImageBlobs:
+async def find_blobs(connection: Connection, name: str) -> ImageBlobs:
     response = await connection.call("Images.Get", images_pb2.GetImageRequest(name=name), LIST_TIMEOUT_S)
     chain = [from_descriptor(response.image.target)]
     while (manifest := await _read_manifest(connection, chain[-1])).config is None:

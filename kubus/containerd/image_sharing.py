@@ -15,13 +15,14 @@ import os
 from collections.abc import AsyncIterator
 from pathlib import Path
 
-from kubus.containerd import exporter, importer
+from kubus.containerd import exporter, importer, linked_images
 from kubus.containerd.paths import ContainerdPaths, containerd_paths
-from kubus.node.errors import RuntimeRejectedError
+from kubus.node.errors import ContainerRuntimeError, RuntimeRejectedError
 from kubus.node.images.pull_records import UNKNOWN_ORDER, PullRecords
 from kubus.node.paths import PULL_RECORDS_DIR
 from kubus.path_checks import is_directory, is_socket
 from kubus.runtime.process.logging import get_logger
+from kubus.runtime.system.deletion import remove_tree
 from kubus.runtime.system.files import sync_trees
 
 LOG = get_logger("kubelet.images")
@@ -62,7 +63,7 @@ def has_waiting_archives(node: ContainerdPaths) -> bool:
     return any(pattern.parent.glob(pattern.name))
 
 
-async def copy_imported_images_to_node(node: ContainerdPaths, track_write: importer.TrackImageWrite) -> None:
+async def copy_imported_images_to_node(node: ContainerdPaths) -> None:
     """Copy the images that were imported into other nodes, including removed nodes, to a new node.
 
     An image that cannot be copied is logged and skipped, so that the node still starts.
@@ -77,10 +78,10 @@ async def copy_imported_images_to_node(node: ContainerdPaths, track_write: impor
             else:
                 await asyncio.to_thread(sync_trees, [node.root])  # the archive is the only other copy
                 archive.unlink()
-        await _copy_images_from_other_nodes(node, track_write)
+        await _copy_images_from_other_nodes(node)
 
 
-async def _copy_images_from_other_nodes(node: ContainerdPaths, track_write: importer.TrackImageWrite) -> None:
+async def _copy_images_from_other_nodes(node: ContainerdPaths) -> None:
     """Copy imported images from the other nodes, fastest node first, so that a hung node does not block the rest."""
     siblings = [other for other in _other_running_nodes(node) if pull_records_of_node(other).imported_image_names()]
     missing = {
@@ -90,7 +91,7 @@ async def _copy_images_from_other_nodes(node: ContainerdPaths, track_write: impo
     try:
         for listing in asyncio.as_completed(listings):
             other, names = await listing
-            missing -= {name for name in sorted(missing & names) if await _copy_image(name, other, node, track_write)}
+            missing -= {name for name in sorted(missing & names) if await _copy_image(name, other, node)}
             if not missing:
                 return
     finally:
@@ -98,19 +99,17 @@ async def _copy_images_from_other_nodes(node: ContainerdPaths, track_write: impo
             task.cancel()
 
 
-async def _copy_image(
-    name: str, source: ContainerdPaths, node: ContainerdPaths, track_write: importer.TrackImageWrite
-) -> bool:
-    archive = node.base_dir / "inherited.tar"
+async def _copy_image(name: str, source: ContainerdPaths, node: ContainerdPaths) -> bool:
+    links = node.base_dir / "inherited"
+    remove_tree(links, inside=node.data_dir)  # of a kubelet that was killed
     try:
-        await exporter.export_archive(source.socket, name, archive)
-        async with track_write(name):
-            await importer.import_archive(node.socket, archive)
-    except RuntimeRejectedError as error:
+        await linked_images.offer_images(source.socket, source.root, [name], links)
+        await linked_images.accept_images(node.socket, node.root, links)
+    except ContainerRuntimeError as error:
         LOG.warning("could not copy an image from another node", image=name, node=source.node, error=str(error))
         return False
     finally:
-        archive.unlink(missing_ok=True)
+        remove_tree(links, inside=node.data_dir)
     pull_records_of_node(node).record_imported_images([name], pull_records_of_node(source).import_order().get(name))
     return True
 

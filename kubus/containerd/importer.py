@@ -9,13 +9,13 @@ import asyncio
 import contextlib
 import secrets
 import tarfile
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Awaitable, Callable, Iterator
 from contextlib import AbstractAsyncContextManager
 from pathlib import Path
 from typing import TYPE_CHECKING
 
 from kubus.containerd.call import METADATA_TIMEOUT_S, connect
-from kubus.containerd.content import to_descriptor, write_blob
+from kubus.containerd.content import add_labels, to_descriptor, write_blob
 from kubus.containerd.errors import AlreadyExistsError
 from kubus.containerd.image_store import ImageStore
 from kubus.containerd.leases import hold_lease
@@ -27,7 +27,7 @@ from kubus.node.images.archive import TOOLBOX_IMAGE, ArchiveError, Blob
 from kubus.node.images.archive_reader import ArchivedImage, ArchiveReader
 from kubus.node.images.builtin import archive_path, build_pause_archive, build_toolbox_archive
 from kubus.node.images.image_names import PAUSE_IMAGE, is_valid_reference
-from kubus.node.images.manifests import chain_id, native_platform
+from kubus.node.images.manifests import ImageBlobs, native_platform
 from kubus.path_checks import path_exists
 
 if TYPE_CHECKING:
@@ -63,9 +63,9 @@ async def import_images(socket: Path, archive: Path, *, snapshotter: str = "", h
                 for image in dict.fromkeys(images.values()):
                     await _store_image(connection, snapshots, reader, image)
                 for name, image in images.items():
-                    await _name_image(connection, name, image.blobs.manifests[0])
+                    await name_image(connection, name, image.blobs.manifests[0])
                 for name in filter(is_valid_reference, images) if has_cri else ():
-                    await _wait_until_listed(ImageStore(connection.call), name, images[name].blobs.config.digest)
+                    await wait_until_listed(ImageStore(connection.call), name, images[name].blobs.config.digest)
     except (ArchiveError, ContainerRuntimeError, OSError, tarfile.TarError) as error:
         raise ImageImportError(f"can't import {archive}: {error}") from error
     return {name: image.blobs.config.digest for name, image in images.items()}
@@ -83,27 +83,28 @@ def _native_images(reader: ArchiveReader) -> dict[str, ArchivedImage]:
 async def _store_image(
     connection: Connection, snapshots: Snapshots, reader: ArchiveReader, image: ArchivedImage
 ) -> None:
-    """Store an image's blobs and unpack its layers. Each blob is written after everything that it refers to."""
-
-    async def store(blob: Blob, labels: Mapping[str, str]) -> None:
+    for blob, labels in blobs_with_labels(image.blobs):  # an export needs a layer even if it is already unpacked
         with reader.open(blob.path) as file:
             await write_blob(connection, blob, file, labels)
+    top = await snapshots.unpack_all(zip(image.blobs.file_system_layers, image.diff_ids, strict=True))
+    await add_labels(connection, image.blobs.config, snapshot_labels(snapshots.snapshotter, top))
 
-    for layer in image.blobs.layers:  # an export needs the blob even if the layer is already unpacked
-        await store(layer, {})
-    top = ""
-    for layer, diff_id in zip(image.blobs.file_system_layers, image.diff_ids, strict=True):
-        parent, top = top, chain_id(top, diff_id)
-        if not await snapshots.retain(top):
-            await snapshots.unpack(layer, diff_id, parent)
-    await store(image.blobs.config, {f"{REFERENCE_LABEL}.snapshot.{snapshots.snapshotter}": top} if top else {})
-    children = [image.blobs.config, *image.blobs.layers]
-    for manifest in reversed(image.blobs.manifests):
-        await store(manifest, {f"{REFERENCE_LABEL}.content.{child.digest}": child.digest for child in children})
+
+def blobs_with_labels(image: ImageBlobs) -> Iterator[tuple[Blob, dict[str, str]]]:
+    """Yield each blob after everything that it refers to, with the labels that record those references."""
+    children = [*image.layers, image.config]
+    yield from ((child, {}) for child in children)
+    for manifest in reversed(image.manifests):
+        yield manifest, {f"{REFERENCE_LABEL}.content.{child.digest}": child.digest for child in children}
         children = [manifest]
 
 
-async def _name_image(connection: Connection, name: str, target: Blob) -> None:
+def snapshot_labels(snapshotter: str, top: str) -> dict[str, str]:
+    """Return the labels with which an image's config keeps its unpacked layers."""
+    return {f"{REFERENCE_LABEL}.snapshot.{snapshotter}": top} if top else {}
+
+
+async def name_image(connection: Connection, name: str, target: Blob) -> None:
     record = images_pb2.Image(name=name, target=to_descriptor(target))
     try:
         await connection.call("Images.Create", images_pb2.CreateImageRequest(image=record), METADATA_TIMEOUT_S)
@@ -112,7 +113,7 @@ async def _name_image(connection: Connection, name: str, target: Blob) -> None:
         await connection.call("Images.Update", update, METADATA_TIMEOUT_S)
 
 
-async def _wait_until_listed(store: ImageStore, name: str, image_id: str) -> None:
+async def wait_until_listed(store: ImageStore, name: str, image_id: str) -> None:
     """Wait for the CRI plugin, which learns of an image through an event and sends none of its own."""
     try:
         async with asyncio.timeout(METADATA_TIMEOUT_S):

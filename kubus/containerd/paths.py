@@ -18,6 +18,7 @@ LONGEST_SOCKET_NAME = "containerd.sock.ttrpc"  # containerd's second socket, whi
 FALLBACK_SOCKET_ROOT = Path("/run")
 SHIM_PROGRAM = "containerd-shim-runc-v2"  # the shim process that runs a Pod's containers
 SHIM_SOCKET_DIR = Path("/run/containerd/s")  # shared by all containerd instances on a machine
+CONTENT_STORE_DIR = "io.containerd.content.v1.content"  # in containerd's root directory
 CONTAINERD_NAMESPACE = "k8s.io"  # the containerd namespace of CRI containers
 
 

@@ -3,9 +3,11 @@
 An unpacked layer is named by its chain ID, so builds, imports and containerd's own pulls share it.
 """
 
+import asyncio
 import secrets
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
+from pathlib import Path
 from typing import TYPE_CHECKING
 
 from kubus.containerd.call import LAYER_TIMEOUT_S, METADATA_TIMEOUT_S
@@ -16,6 +18,7 @@ from kubus.containerd.proto import diff_pb2, snapshots_pb2
 from kubus.node.errors import NotInRuntimeError, RuntimeRejectedError
 from kubus.node.images.archive import LAYER_MEDIA_TYPE, Blob
 from kubus.node.images.manifests import chain_id
+from kubus.runtime.system.files import sync_trees
 
 if TYPE_CHECKING:
     from kubus.containerd.rpc import Connection
@@ -28,6 +31,13 @@ class Snapshot:
     key: str
     parent: str
     mounts: Sequence[snapshots_pb2.Mount]
+
+    @property
+    def own_directory(self) -> Path:
+        """The directory to which the snapshot's files are written. Its mount is an overlay or a bind mount."""
+        (mount,) = self.mounts
+        uppers = (option.removeprefix("upperdir=") for option in mount.options if option.startswith("upperdir="))
+        return Path(next(uppers, mount.source))
 
 
 class Snapshots:
@@ -49,13 +59,27 @@ class Snapshots:
             return False
         return True
 
-    async def unpack(self, layer: Blob, diff_id: str, parent: str) -> None:
-        """Unpack a layer from the content store on top of `parent`."""
+    async def unpack_all(self, layers: Iterable[tuple[Blob, str]], *, syncs: bool = False) -> str:
+        """Unpack what is missing of a stack of layers with their diff IDs, and return the name of the top snapshot."""
+        top = ""
+        for layer, diff_id in layers:
+            parent, top = top, chain_id(top, diff_id)
+            if not await self.retain(top):
+                await self.unpack(layer, diff_id, parent, syncs=syncs)
+        return top
+
+    async def unpack(self, layer: Blob, diff_id: str, parent: str, *, syncs: bool = False) -> None:
+        """Unpack a layer from the content store on top of `parent`.
+
+        With `syncs`, its files are on disk before containerd records the snapshot. That can also raise OSError.
+        """
         snapshot = await self.prepare(parent)
         apply = diff_pb2.ApplyRequest(diff=to_descriptor(layer), mounts=snapshot.mounts)
         applied = (await self._connection.call("Diff.Apply", apply, LAYER_TIMEOUT_S)).applied
         if applied.digest != diff_id:  # other images with that diff ID would get this layer's files
             raise RuntimeRejectedError(f"layer {layer.digest} does not match the diff ID in the image's config")
+        if syncs:
+            await asyncio.to_thread(sync_trees, [snapshot.own_directory])
         commit = snapshots_pb2.CommitSnapshotRequest(
             snapshotter=self.snapshotter, name=chain_id(parent, diff_id), key=snapshot.key
         )

@@ -490,6 +490,10 @@ class ContainerdDriver(LinuxDriver):
     async def image_status(self, reference: str) -> Image | None:
         return await self._node_images.status(reference)
 
+    async def unpack_image(self, image_id: str) -> None:
+        if not self._is_external and not await self._layers.is_unpacked(image_id):
+            await self._node_images.unpack(image_id, self._layers.snapshotter)
+
     async def pull_image(self, reference: str, auth: ImageAuth | None = None) -> str:
         if self._is_external:  # the registry hosts of an external containerd are unknown
             return await self._node_images.pull(reference, auth)

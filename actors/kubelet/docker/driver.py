@@ -428,6 +428,9 @@ class DockerDriver(LinuxDriver):
         with self.operations.timed("image_status"):
             return await self._images.status(reference)
 
+    async def unpack_image(self, image_id: str) -> None:
+        """Do nothing, because this runtime has no packed images."""
+
     async def pull_image(self, reference: str, auth: ImageAuth | None = None) -> str:
         with self.operations.timed("pull_image"):
             return await self._images.pull(reference, auth)

@@ -67,6 +67,8 @@ class ImagePuller:
             image = await self._driver.image_status(reference)
         except ImagePullError as error:
             raise self._invalid_name_error(pod, container, str(error)) from error
+        if image is not None:
+            await self._driver.unpack_image(image.id)
         if image is not None and policy == "Always" and not reference.startswith(LOCAL_REGISTRY):
             image = None
         if image is not None and self._can_use_cached_image(reference, image, auths):

@@ -306,6 +306,9 @@ class RuntimeDriver(Protocol):
 
     async def image_status(self, reference: str) -> Image | None: ...
 
+    async def unpack_image(self, image_id: str) -> None:
+        """Make an image that the node has ready for containers and volumes. This can take as long as a pull."""
+
     async def pull_image(self, reference: str, auth: ImageAuth | None = None) -> str:
         """Pull an image and return its ID. Raises `ImagePullError` on failure."""
 

@@ -18,7 +18,7 @@ from typing import IO
 
 from kubus.api.machine.state_inventory import PENDING_IMAGES, image_origin
 from kubus.containerd import snapshotter
-from kubus.containerd.paths import ContainerdPaths
+from kubus.containerd.paths import CONTENT_STORE_DIR, ContainerdPaths
 from kubus.node.errors import ContainerRuntimeError
 from kubus.path_checks import path_exists
 from kubus.runtime.linux import libc
@@ -30,7 +30,6 @@ POLL_INTERVAL_S = 0.02
 # In the data directory: images that a removed node left for the next new one.
 PENDING_IMAGE_ARCHIVES_GLOB = PENDING_IMAGES.pattern
 _METADATA_DB_PATH = "io.containerd.metadata.v1.bolt/meta.db"
-_CONTENT_STORE_PATH = "io.containerd.content.v1.content"
 _CONTAINERD_CONFIG = """version = 2
 imports = []
 disabled_plugins = [
@@ -64,12 +63,20 @@ def export_images(address: Path, names: Sequence[str]) -> Iterator[bytes]:
             yield chunk
 
 
-def import_images(paths: ContainerdPaths, archives: Sequence[Path]) -> None:
-    """Import OCI archives into a stopped node."""
-    from kubus.containerd import importer
+def link_images(address: Path, root: Path, names: Sequence[str], folder: Path) -> None:
+    """Add the images to a folder of hard links, from which `import_images` can take them."""
+    from kubus.containerd import linked_images
+
+    with _translate_errors():
+        asyncio.run(linked_images.offer_images(address, root, names, folder))
+
+
+def import_images(paths: ContainerdPaths, archives: Sequence[Path], links: Path | None = None) -> None:
+    """Import OCI archives, and the images in a folder of `link_images`, into a stopped node."""
+    from kubus.containerd import importer, linked_images
 
     paths.root.mkdir(mode=0o711, parents=True, exist_ok=True)
-    name = snapshotter.choose_snapshotter(paths.root)
+    name = snapshotter.choose_snapshotter(paths.root) if archives else ""
     with (
         _translate_errors(),
         tempfile.TemporaryDirectory(prefix="kubus-") as scratch,
@@ -77,6 +84,8 @@ def import_images(paths: ContainerdPaths, archives: Sequence[Path]) -> None:
     ):
         for archive in archives:
             asyncio.run(importer.import_archive(address, archive, snapshotter=name, has_cri=False))
+        if links is not None:
+            asyncio.run(linked_images.accept_images(address, paths.root, links))
 
 
 @contextlib.contextmanager
@@ -97,7 +106,7 @@ def open_image_store(paths: ContainerdPaths) -> Iterator[Path]:
         root = Path(scratch, "root")
         (root / _METADATA_DB_PATH).parent.mkdir(parents=True)
         shutil.copyfile(paths.root / _METADATA_DB_PATH, root / _METADATA_DB_PATH)
-        (root / _CONTENT_STORE_PATH).symlink_to(paths.root / _CONTENT_STORE_PATH)
+        (root / CONTENT_STORE_DIR).symlink_to(paths.root / CONTENT_STORE_DIR)
         with _temporary_containerd(root, Path(scratch)) as address:
             yield address
 

@@ -99,6 +99,7 @@ class RestoreOptions:
     images: bool = True
     volumes_only: bool = False  # with the images; the machine then joins a running cluster
     set_keys: tuple[KeyPath, ...] = ()  # the keys that the file of `config` sets
+    image_links: Path | None = None  # the folder that the snapshot was saved with
 
 
 @dataclass(frozen=True)
@@ -524,7 +525,8 @@ def _write_images(plan: RestorePlan, transaction: RestoreTransaction) -> None:
             if not path_exists(path := transaction.claim(f"nodes/{node}/{record.path}")):
                 _write_file(path, record)
         transaction.claim(paths.root.relative_to(paths.data_dir))
-        image_stores.import_images(paths, [path for path, is_waiting in archives.items() if not is_waiting])
+        of_nodes = [path for path, is_waiting in archives.items() if not is_waiting]
+        image_stores.import_images(paths, of_nodes, plan.options.image_links)
         sync_trees([paths.root])
     for path, is_waiting in archives.items():
         if is_waiting and not path_exists(pending := transaction.claim(f"nodes/{path.name}")):

@@ -101,6 +101,13 @@ class SaveResult:
     warnings: list[str] = field(default_factory=list)
 
 
+@dataclass(frozen=True)
+class _ImageStore:
+    address: Path  # containerd's socket
+    root: Path
+    sizes: dict[str, int]  # by the name of the image
+
+
 class _SnapshotWriter:
     """A snapshot file that is being written."""
 
@@ -140,12 +147,14 @@ def save(
     images: bool,
     cluster_lock: contextlib.AbstractContextManager[None],
     pause_together: bool = False,
+    image_links: Path | None = None,
 ) -> SaveResult:
     """Save a snapshot. Raises SaveError, FreezeError, ImageStoreError, ConfigError and OSError.
 
     The caller holds the administrative lock of this machine. `cluster_lock` is held only while the state and the keys
     are read, so that machines can copy their volumes concurrently. With `pause_together`, all Pods that write to
-    volumes are paused before the state is read, so that the state and all volumes are from one point in time.
+    volumes are paused before the state is read, so that the state and all volumes are from one point in time. With
+    `image_links`, the nodes' images are linked into that folder, and the snapshot is complete only together with it.
     """
     _check_output_path(file, data_dir)
     if path_exists(data_dir / RESTORE_IN_PROGRESS_DIR):
@@ -156,7 +165,7 @@ def save(
         job = _SaveJob(data_dir, config, _SnapshotWriter(stack.enter_context(open_output_file(file, _is_snapshot))))
         stores = job.open_image_stores(stack, is_required=images)
         waiting = find_paths(data_dir, image_stores.PENDING_IMAGE_ARCHIVES_GLOB)
-        listings = [*stores.values(), {f"nodes/{path.name}": path.stat().st_size for path in waiting}]
+        listings = [*(store.sizes for store in stores), {f"nodes/{path.name}": path.stat().st_size for path in waiting}]
         added = data_dir / added_nodes.RECORD
         node_trees = node_files.find_trees(data_dir)
         disks = set(recorded_disks(data_dir))
@@ -183,7 +192,7 @@ def save(
                 job.trim_disks({name for name, volume in known.items() if volume.is_virtual_disk} - disks)
                 _write_volumes(job.output, data_dir, node_trees, job.warnings.append)
         if images:
-            _write_images(job.output, stores, waiting)
+            _write_images(job.output, stores, waiting, image_links)
         job.output.end()
     return SaveResult(manifest, known, list(dict.fromkeys(job.warnings)))
 
@@ -216,9 +225,9 @@ class _SaveJob:
         self._cluster_name = cluster_name(data_dir.absolute()) or config.name
         self._nodes = local_nodes(config, self.here)
 
-    def open_image_stores(self, stack: contextlib.ExitStack, *, is_required: bool) -> dict[Path, dict[str, int]]:
-        """Return the images of each node, keyed by a containerd socket that stays open until `stack` is closed."""
-        stores = {}
+    def open_image_stores(self, stack: contextlib.ExitStack, *, is_required: bool) -> list[_ImageStore]:
+        """Return the images of each node, with a containerd socket that stays open until `stack` is closed."""
+        stores = []
         for name, node in self._nodes.items():
             paths = containerd_paths(self._data_dir, name)
             if is_required and node.containerd_socket:
@@ -229,7 +238,7 @@ class _SaveJob:
                 continue
             try:
                 address = stack.enter_context(image_stores.open_image_store(paths))
-                stores[address] = image_stores.list_images(address)
+                stores.append(_ImageStore(address, paths.root, image_stores.list_images(address)))
             except (image_stores.ImageStoreError, OSError) as error:
                 if is_required:
                     raise
@@ -426,11 +435,14 @@ def _source(data_dir: Path, tree: str) -> tuple[Path, str, file_trees.Selection]
     return (data_dir / tree).parent, os.path.basename(tree), node_files.selection(data_dir, tree)
 
 
-def _write_images(output: _SnapshotWriter, stores: dict[Path, dict[str, int]], waiting: list[Path]) -> None:
+def _write_images(output: _SnapshotWriter, stores: list[_ImageStore], waiting: list[Path], links: Path | None) -> None:
     exported: set[str] = set()
-    for number, (address, listing) in enumerate(stores.items()):
-        if names := sorted(listing.keys() - exported):
-            output.add(ImageData(number, chunk) for chunk in image_stores.export_images(address, names))
+    for number, store in enumerate(stores):
+        if names := sorted(store.sizes.keys() - exported):
+            if links is None:
+                output.add(ImageData(number, chunk) for chunk in image_stores.export_images(store.address, names))
+            else:
+                image_stores.link_images(store.address, store.root, names, links)
             exported.update(names)
     for number, path in enumerate(waiting, len(stores)):
         with path.open("rb") as file:

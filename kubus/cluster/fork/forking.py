@@ -1,7 +1,7 @@
 """Creates and starts the copy of a cluster, and removes the copy if any step fails.
 
-The copy shares no file with the original, because all data is copied. `kubus up` and `kubus down` run
-as child processes, because they may enter the namespaces of a rootless cluster, which a process cannot leave.
+The copy shares only the immutable blobs of images with the original. `kubus up` and `kubus down` run as child
+processes, because they may enter the namespaces of a rootless cluster, which a process cannot leave.
 """
 
 import contextlib
@@ -12,6 +12,7 @@ from collections.abc import Callable, Iterator
 from dataclasses import dataclass, replace
 from pathlib import Path
 
+from kubus import progress
 from kubus.api.config import ClusterConfig
 from kubus.api.machine.state_inventory import Forked, classify
 from kubus.cluster.backup import snapshot_restore, snapshot_writer
@@ -31,10 +32,12 @@ from kubus.path_checks import is_directory, path_exists
 from kubus.runtime.config import ConfigError
 from kubus.runtime.supervisor.datadir import LOCK_FILE, DataDir, DataDirError, has_no_files, lock_holder_pid
 from kubus.runtime.system.command import python_subprocess_env
+from kubus.runtime.system.deletion import remove_tree
 from kubus.runtime.system.files import sync_directory
 from kubus.runtime.system.ownership import MARKER_FILE
 
 SNAPSHOT_FILE = Path(FORK_IN_PROGRESS_DIR, "snapshot")  # in the copy's data directory
+IMAGE_LINKS_DIR = Path(FORK_IN_PROGRESS_DIR, "images")
 _STEP_ERRORS = (
     snapshot_writer.SaveError,
     RestoreError,
@@ -73,10 +76,12 @@ def fork_cluster(options: ForkOptions) -> RestorePlan:
         with contextlib.ExitStack() as stack:
             with machine_lock(options.source, options.report):
                 stack.enter_context(_unfinished_copy(options.target, options.report))
-                _run_in_namespaces(options, options.source, lambda: _save_snapshot(options))
+                _run_in_namespaces(options, options.source, "Reading the original", lambda: _save_snapshot(options))
             plan = _plan_copy(options, stack.enter_context(PortAndCidrReservations()))
-            _run_in_namespaces(options, options.target, lambda: _restore_copy(options, plan))
-            for line in _run_kubus("the copy did not start", options.target, "up", "--detach").splitlines():
+            _run_in_namespaces(options, options.target, "Writing the copy", lambda: _restore_copy(options, plan))
+            with progress.step("Starting the copy"):
+                output = _run_kubus("the copy did not start", options.target, "up", "--detach")
+            for line in output.splitlines():
                 if line.startswith("Warning: "):
                     options.report(line)
     except _STEP_ERRORS as error:
@@ -128,7 +133,8 @@ def _check_name_is_free(target: Path, own_pid: int) -> None:
 
 
 def _purge(target: Path) -> None:
-    _run_kubus(f"the unfinished copy in {target} was not removed", target, "down", "--purge", "--yes")
+    with progress.waiting("Removing the unfinished copy"):
+        _run_kubus(f"the unfinished copy in {target} was not removed", target, "down", "--purge", "--yes")
 
 
 def _run_kubus(failure: str, data_dir: Path, *words: str) -> str:
@@ -138,19 +144,21 @@ def _run_kubus(failure: str, data_dir: Path, *words: str) -> str:
     env = python_subprocess_env() | {"KUBUS_DATA_DIR": str(data_dir)}
     done = subprocess.run(command, stdin=subprocess.DEVNULL, capture_output=True, text=True, env=env, check=False)
     if done.returncode:
-        reason = done.stderr.strip().removeprefix("kubus: ").partition(LOGS_ADVICE)[0]
+        before, _, message = f"\n{done.stderr}".partition("\nkubus: ")  # the command's steps come first
+        reason = (message or before).strip().partition(LOGS_ADVICE)[0]
         raise ForkError(f"{failure}: {reason or f'the command exited with status {done.returncode}'}")
     return done.stdout
 
 
-def _run_in_namespaces(options: ForkOptions, data_dir: Path, step: Callable[[], None]) -> None:
+def _run_in_namespaces(options: ForkOptions, data_dir: Path, title: str, step: Callable[[], None]) -> None:
     """Run a step where it can access the files that a cluster's containers own. Raises ForkedTaskError."""
-    if not options.is_rootless:
-        step()
-        return
-    from kubus.cluster.rootless import namespaces
+    finish = step
+    if options.is_rootless:
+        from kubus.cluster.rootless import namespaces
 
-    ChildProcess([lambda: namespaces.join(data_dir, options.report), step]).wait()
+        finish = ChildProcess([lambda: namespaces.join(data_dir, options.report), step]).wait
+    with progress.step(title):  # it starts a thread, so the child is forked first
+        finish()
 
 
 def _save_snapshot(options: ForkOptions) -> None:
@@ -163,6 +171,7 @@ def _save_snapshot(options: ForkOptions) -> None:
         images=True,
         cluster_lock=contextlib.nullcontext(),  # a cluster on one machine has no cluster-wide lock
         pause_together=True,
+        image_links=options.target / IMAGE_LINKS_DIR,
     )
     for path, description in saved.manifest.inventory.left_out.items():
         if not os.path.isabs(path) and classify(path).forked is Forked.AS_SAVED:
@@ -174,13 +183,15 @@ def _save_snapshot(options: ForkOptions) -> None:
 def _restore_copy(options: ForkOptions, plan: RestorePlan) -> None:
     snapshot_restore.execute_restore(plan)
     (options.target / SNAPSHOT_FILE).unlink()
+    remove_tree(options.target / IMAGE_LINKS_DIR, inside=options.target)
     local_state.install(options.target / FORK_IN_PROGRESS_DIR, options.target)
     credentials.erase_recorded_secrets(options.target)
 
 
 def _plan_copy(options: ForkOptions, reservations: PortAndCidrReservations) -> RestorePlan:
     """Return the plan that restores the snapshot with the copy's config and objects."""
-    plan = snapshot_restore.plan_restore(options.target / SNAPSHOT_FILE, options.target, RestoreOptions())
+    with_links = RestoreOptions(image_links=options.target / IMAGE_LINKS_DIR)
+    plan = snapshot_restore.plan_restore(options.target / SNAPSHOT_FILE, options.target, with_links)
     plan.archive.files[:] = [file for file in plan.archive.files if classify(file.path).forked is not Forked.OMITTED]
     moved = fork_config.choose_address_map(plan.config, options.target, reservations, is_rootless=options.is_rootless)
     warnings = [*fork_config.config_warnings(options.config, options.source), *_adapt_objects(plan, moved, options)]

@@ -1,10 +1,13 @@
-"""Time that `kubus fork` takes for a small cluster: python -m tests.tools.bench.bench_fork [--real] [--rounds N]
+"""Time that `kubus fork` takes: python -m tests.tools.bench.bench_fork [--real | --images] [--rounds N]
 
 The simulated cluster has three nodes and 30 Pods. The real cluster has one node, a locally built image, a volume with
 10 MB, a Service and an Ingress. The exit status is 1 if the median misses the target. `--real` needs root.
+
+With `--images`, forks of two real clusters alternate, one of which also has 1 GB of images. The target is their ratio.
 """
 
 import argparse
+import random
 import resource
 import statistics
 import sys
@@ -18,6 +21,8 @@ from tests.support.polling import eventually
 from tests.support.terminal import Terminal
 
 TARGET_S = 3.0
+TARGET_RATIO = 1.5  # of a fork with large images to one without
+IMAGES, LAYERS, LAYER_MB = 4, 5, 50
 COLUMNS = ("until the copy is ready", "until its Pods are ready", "CPU time of the command", "CPU time of the copy")
 
 
@@ -58,7 +63,33 @@ def cpu_time_s(process: psutil.Process) -> float:
         return 0.0
 
 
-def main(*, real: bool, rounds: int) -> int:
+def build_large_images(cluster: ForkedCluster) -> None:
+    (context := cluster.home / "large").mkdir()
+    copies = "".join(f"COPY part{number} /\n" for number in range(LAYERS))
+    (context / "Dockerfile").write_text(f"FROM kubus.local/toolbox:latest\n{copies}")
+    for image in range(IMAGES):
+        for number in range(LAYERS):
+            (context / f"part{number}").write_bytes(random.randbytes(LAYER_MB * 1_000_000))
+        cluster.kubus("image", "build", str(context), f"large:{image}")
+
+
+def compare_with_images(rounds: int) -> int:
+    with forked_cluster(real=True, config="single") as small, forked_cluster(real=True, config="single") as large:
+        for cluster in (small, large):
+            cluster.up()
+            deploy(cluster)
+        build_large_images(large)
+        pairs = [(measure(small)[0], measure(large)[0]) for _ in range(rounds)]
+    without_s, with_s = map(statistics.median, zip(*pairs, strict=True))
+    ratio = statistics.median(second / first for first, second in pairs)
+    print(f"`kubus fork`, median of {rounds} pairs: {without_s:.2f} s, and {with_s:.2f} s with 1 GB of images")
+    print(f"  ratio: {ratio:.2f} (target: {TARGET_RATIO:g})")
+    return int(ratio > TARGET_RATIO)
+
+
+def main(*, real: bool, images: bool, rounds: int) -> int:
+    if images:
+        return compare_with_images(rounds)
     with forked_cluster(real=real, config="single" if real else None) as cluster:
         cluster.up()
         deploy(cluster)
@@ -72,5 +103,6 @@ def main(*, real: bool, rounds: int) -> int:
 if __name__ == "__main__":
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--real", action="store_true")
+    parser.add_argument("--images", action="store_true")
     parser.add_argument("--rounds", type=int, default=5)
     sys.exit(main(**vars(parser.parse_args())))

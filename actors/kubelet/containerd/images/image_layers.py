@@ -23,6 +23,17 @@ class ImageLayers:
     def __init__(self, call: Call):
         self._call = call
         self.snapshotter = OVERLAYFS
+        self._unpacked: set[str] = set()  # image IDs; if such an image is removed, a pull or import unpacks it again
+
+    async def is_unpacked(self, image_id: str) -> bool:
+        if image_id not in self._unpacked and (top := await self._fetch_chain_id(image_id)):
+            request = snapshots.StatSnapshotRequest(snapshotter=self.snapshotter, key=top)
+            try:
+                await self._call("Snapshots.Stat", request, SNAPSHOT_CALL_TIMEOUT_S)
+            except NotInRuntimeError:
+                return False
+        self._unpacked.add(image_id)
+        return True
 
     async def create_view(self, image_id: str, key: str) -> Sequence[str]:
         """Pin an image's layers as the snapshot `key`, and return their directories, topmost first. Idempotent."""

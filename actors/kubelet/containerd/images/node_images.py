@@ -6,7 +6,7 @@ from contextlib import AbstractAsyncContextManager
 from pathlib import Path
 
 from kubus.actors.kubelet.runtime.runtime import ImageAuth
-from kubus.containerd import exporter, image_sharing, importer
+from kubus.containerd import exporter, image_sharing, importer, linked_images
 from kubus.containerd.image_store import ImageStore
 from kubus.containerd.paths import ContainerdPaths
 from kubus.containerd.unsynced_images import ImageFlushTracker
@@ -19,7 +19,7 @@ class NodeImages:
         """Create a node's image manager. `is_external` means that Kubus does not manage the node's containerd."""
         self._store, self._paths, self._socket, self._is_external = store, paths, socket, is_external
         self._flushes = ImageFlushTracker(paths.unflushed_image_markers_dir, paths.root)
-        self._importing = asyncio.Lock()
+        self._importing, self._unpacking = asyncio.Lock(), asyncio.Lock()
 
     async def ensure_initial_images(self) -> None:
         """Import missing built-in images. On a new node, also copy the images that users imported into other nodes."""
@@ -31,7 +31,7 @@ class NodeImages:
             # The pause image comes last, so that a new node that is interrupted here starts over.
             is_new = not self._is_external and not await is_image_present(PAUSE_IMAGE)
             if is_new or image_sharing.has_waiting_archives(self._paths):
-                await image_sharing.copy_imported_images_to_node(self._paths, self._track_until_flushed)
+                await image_sharing.copy_imported_images_to_node(self._paths)
             await importer.ensure_built_in_images(
                 self._socket, self._paths.images, is_image_present, self._track_until_flushed
             )
@@ -42,6 +42,10 @@ class NodeImages:
         if image is None and "@" in reference and (image_id := await exporter.find_image_id(self._socket, reference)):
             return await self._store.status(image_id)
         return image
+
+    async def unpack(self, image_id: str, snapshotter: str) -> None:
+        async with self._unpacking:  # images share layers, and Pods share images
+            await linked_images.unpack_image(self._socket, snapshotter, image_id)
 
     async def pull(self, reference: str, auth: ImageAuth | None) -> str:
         if self._is_external:  # its mirrors and certificates are unknown

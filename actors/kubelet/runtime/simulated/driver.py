@@ -312,6 +312,9 @@ class SimulatedDriver:
             return None
         return Image(id=f"sha256:{reference}", tags=(reference,), digests=(), size_bytes=SIMULATED_IMAGE_BYTES)
 
+    async def unpack_image(self, image_id: str) -> None:
+        """Do nothing, because this runtime has no packed images."""
+
     async def pull_image(self, reference: str, auth: ImageAuth | None = None) -> str:
         if not is_pullable(reference):
             raise ImagePullError(f"failed to resolve reference {reference}: no such host")

@@ -6,6 +6,7 @@ import json
 from dataclasses import replace
 from pathlib import Path
 from types import SimpleNamespace
+from unittest.mock import AsyncMock
 from urllib.parse import unquote
 
 import msgspec
@@ -234,7 +235,7 @@ def test_pull_by_digest_does_not_hide_the_users_image_from_other_pods(tmp_path):
         ids.update(dict.fromkeys((query["fromImage"], "sha256:pulled"), "sha256:pulled"))
 
     images = DockerImages(SimpleNamespace(request=request, follow_progress=follow_progress), tmp_path, tmp_path)
-    driver = SimpleNamespace(image_status=images.status, pull_image=images.pull)
+    driver = SimpleNamespace(image_status=images.status, pull_image=images.pull, unpack_image=AsyncMock())
     puller = ImagePuller(driver, lambda *event: None, SystemClock())
     for policy, expected in (("Always", "pulled"), ("IfNotPresent", "built"), ("Never", "built")):
         container = {"name": "app", "image": name, "imagePullPolicy": policy}

@@ -1,6 +1,7 @@
 """Imports and exports against a real containerd, with each snapshotter."""
 
 import asyncio
+import errno
 import subprocess
 import tracemalloc
 from collections.abc import Iterator
@@ -11,7 +12,7 @@ import pytest
 from kubus.actors.kubelet.containerd.images.image_layers import ImageLayers
 from kubus.actors.kubelet.containerd.images.node_images import NodeImages
 from kubus.cluster.backup import image_archives, image_stores
-from kubus.containerd import content, exporter, importer, leases, snapshotter
+from kubus.containerd import content, exporter, importer, leases, linked_images, snapshotter
 from kubus.containerd.call import connect
 from kubus.containerd.image_store import ImageStore
 from kubus.containerd.paths import ContainerdPaths, containerd_paths
@@ -179,6 +180,43 @@ def test_export_reports_missing_and_damaged_images(store: Store):
     blob.write_bytes(layer_with(b"stale"))
     with pytest.raises(image_stores.ImageStoreError, match=f"cannot export {name}: .* does not match its digest"):
         store.save(name)
+
+
+@pytest.mark.parametrize("can_link", [True, False])
+def test_a_linked_image_outlives_its_source_and_is_unpacked_on_demand(store: Store, tmp_path, monkeypatch, can_link):
+    def refuse_link(path: Path, target: Path) -> None:
+        raise OSError(errno.EXDEV, "Invalid cross-device link")
+
+    async def unpack() -> list[bool]:
+        async with connect(store.socket) as connection:
+            await importer.wait_until_listed(ImageStore(connection.call), name, image_id)
+            layers = ImageLayers(connection.call)
+            layers.snapshotter = snapshotter.recorded_snapshotter(store.socket)
+            before = await layers.is_unpacked(image_id)
+            await linked_images.unpack_image(store.socket, layers.snapshotter, image_id)
+            return [before, await layers.is_unpacked(image_id)]
+
+    if not can_link:
+        monkeypatch.setattr(Path, "hardlink_to", refuse_link)
+    text, empty, folder = f"linked {can_link}".encode(), store.files(), store.paths.base_dir / f"links-{can_link}"
+    store.archive.write_bytes(docker_archive(["linked:1"], text))
+    ((name, image_id),) = asyncio.run(importer.import_images(store.socket, store.archive)).items()
+    image_stores.link_images(store.socket, store.paths.root, [name], folder)
+    layer = folder / "blobs" / digest_of(layer_with(text)).replace(":", "/")
+    assert layer.stat().st_nlink == (2 if can_link else 1)
+    store.remove(name)
+    assert store.files() == empty
+    with pytest.raises(image_stores.ImageStoreError, match=f"cannot export {name}: .*not found"):
+        image_stores.link_images(store.socket, store.paths.root, [name], tmp_path)
+
+    asyncio.run(linked_images.accept_images(store.socket, store.paths.root, folder))
+    store.collect_garbage()
+    assert layer.stat().st_nlink == (2 if can_link else 1)
+    assert asyncio.run(unpack()) == [False, True]
+    assert store.file_of(name) == text
+    assert image_archives.find_problems([store.save(name)]) == []
+    store.remove(name)
+    assert store.files() == empty and layer.read_bytes() == layer_with(text)
 
 
 def test_archives_are_exchanged_with_ctr(store: Store):
