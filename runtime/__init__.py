@@ -29,6 +29,7 @@ names                      validated names of nodes, clusters, actors, volumes a
 release                    the version number, and which releases can open a data directory
 tls                        server TLS settings and certificate reloading
 socket_copy                copying data between two TCP connections
+socket_passing             passing a connected socket to another actor
 http_server, http_client   a small HTTP server; the response reader of every HTTP client
 https_server               accepting HTTPS connections within limits
 histograms, exposition     lightweight histograms for Prometheus; rendering metrics in steps

@@ -31,6 +31,8 @@ Worker = Callable[[Callable[[], None] | None], None]  # queues a call for a thre
 class Environment:
     """The environment of an OS process. Imports are lazy, because commands that only read the clock need none."""
 
+    can_pass_sockets = True  # to other processes, outside the transport
+
     def __init__(self) -> None:
         self.random: Random = SystemRandom()
         self._states: dict[type, Any] = {}

@@ -377,6 +377,7 @@ class ApiServerActor(Actor):
         if self._history is not None:
             await self._history.flush()
         await self._server.hooks.close()
+        self._server.kubelets.close()
         await self._extensions.close()
         await self._keyring.close()
         if self._backend.close is not None:

@@ -240,7 +240,7 @@ class KubeletActor(Actor):
     def _register_handlers(self) -> None:
         self._container_handlers = ContainerHandlers(self._find_pod, self.clock, self._find_actor_pods)
         self._container_handlers.register(self.server)
-        StreamHandlers(self._find_pod, self._find_actor_metrics).register(self.server)
+        StreamHandlers(self._find_pod, self._find_actor_metrics, self.setup.run_dir).register(self.server)
         self.server.register(HoldFaultRequest, lambda request, context: self._faults.hold(request))
         self.server.register(ReleaseFaultRequest, lambda request, context: self._faults.release(request))
         filesystem, paths = next(iter(self._kubelets.values())).filesystem, self._shared.paths_of(self.setup.node)

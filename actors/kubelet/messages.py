@@ -200,6 +200,7 @@ class TunnelRequest(Request, frozen=True, array_like=True, gc=False):
     port: int
     inside: bool = True  # True connects to the Pod's loopback (port-forward), False to the Pod IP (proxy)
     uid: str = ""
+    ticket: bytes = b""  # lets the kubelet pass the socket to the caller's inbox, and end the stream after one chunk
 
 
 class ExecResponse(Record, frozen=True, array_like=False, gc=False):

@@ -21,7 +21,10 @@ from kubus.api.machine.added_nodes import AddedNodes
 from kubus.api.simulated_nodes import kubelet_by_simulated_node
 from kubus.bus import BusError, Client, Directory, Duplex, Overloaded, RemoteError, Request
 from kubus.runtime import cluster_time, environment
+from kubus.runtime.process.logging import get_logger
+from kubus.runtime.socket_passing import SocketInbox, inbox_path
 
+LOG = get_logger("apiserver.kubelets")
 STATS_TIMEOUT_S = 3.0  # kubelets respond from memory; slower ones are omitted
 UNRESPONSIVE_TIMEOUT_S = 0.3  # for a kubelet that failed to respond last time
 STATS_TTL_S = 2.0  # cache lifetime of stats; kubelets would return the same sample
@@ -49,6 +52,11 @@ class BusKubeletClient:
         self._stats: asyncio.Task[list[NodeStat]] | None = None
         self._stats_until_s = 0.0
         self._unresponsive: set[str] = set()  # endpoints of kubelets that failed to respond last time
+        self._inbox: SocketInbox | None = None
+
+    def close(self) -> None:
+        if self._inbox is not None:
+            self._inbox.close()
 
     def uses_message_bus(self, node: str) -> bool:
         return bool(self._find_endpoint(node))
@@ -75,6 +83,16 @@ class BusKubeletClient:
             endpoint, request, timeout_s=OPEN_TIMEOUT_S, window_bytes=STREAM_WINDOW_BYTES
         ) as stream:
             yield stream
+
+    def socket_inbox(self, node: str) -> SocketInbox | None:
+        if not (self._find_endpoint(node).startswith("ipc://") and environment.current().can_pass_sockets):
+            return None
+        if self._inbox is None:
+            try:
+                self._inbox = SocketInbox(inbox_path(self._directory.run_dir, self._client.sender))
+            except OSError as error:  # such as a full disk; the kubelet then relays the connection
+                LOG.warning("cannot receive sockets from kubelets", error=str(error))
+        return self._inbox
 
     async def request(self, node: str, request: Request) -> Any:
         """Send a request to a Node's kubelet. Raises ApiError if the Node has no kubelet, or BusError on failure."""

@@ -28,6 +28,7 @@ from kubus.bus import Duplex, Request
 
 if TYPE_CHECKING:
     from kubus.actors.apiserver.aggregator.aggregator import Aggregator
+    from kubus.runtime.socket_passing import SocketInbox
 
 DEBUGGING_PATHS = ("/healthz", "/livez", "/metrics", "/readyz", "/version")
 
@@ -44,11 +45,16 @@ class KubeletClient(Protocol):
     def open_duplex_stream(self, node: str, request: Request) -> AbstractAsyncContextManager[Duplex]:
         """Open a two-way stream to a Node's kubelet. Raises ApiError if the Node has no kubelet, or later BusError."""
 
+    def socket_inbox(self, node: str) -> SocketInbox | None:
+        """Return where a Node's kubelet can send sockets, or None if it is not a process of this machine."""
+
     async def request(self, node: str, request: Request) -> Any:
         """Send a request to a Node's kubelet. Raises ApiError if the Node has no kubelet, or BusError on failure."""
 
     async def stats(self, nodes: Iterable[str]) -> list[NodeStat]:
         """Return the resource usage of the nodes whose kubelets respond. `nodes` must list all nodes."""
+
+    def close(self) -> None: ...
 
 
 class ComponentHealthChecker(Protocol):

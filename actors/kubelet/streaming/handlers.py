@@ -8,8 +8,10 @@ FAILED. A closed port is reported as UNREACHABLE.
 """
 
 import asyncio
+import socket
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable
 from contextlib import aclosing
+from pathlib import Path
 from typing import TYPE_CHECKING
 
 from kubus.actors.kubelet.messages import (
@@ -40,12 +42,13 @@ from kubus.actors.kubelet.runtime.runtime import ContainerRuntimeError, Containe
 from kubus.actors.kubelet.runtime.simulated.driver import SimulatedDriver
 from kubus.actors.kubelet.runtime.simulated.responses import find_exec_response, respond_in_tunnel, responses_at
 from kubus.actors.kubelet.server.bus_requests import PodLookup, find_pod, resolve_container
-from kubus.actors.kubelet.streaming.namespace import SocketConnection, connect
+from kubus.actors.kubelet.streaming.namespace import SocketConnection, connect_socket
 from kubus.actors.kubelet.streaming.process import NoStreams, Process, Stdio, StreamsUnsupportedError, UnreachableError
 from kubus.api.addresses import Address
 from kubus.api.objects.pods import pod_ips
 from kubus.bus import BusError, Context, RemoteError, Server
 from kubus.bus.record import Empty
+from kubus.runtime.socket_passing import inbox_path, pass_socket
 
 if TYPE_CHECKING:
     from kubus.api_types.core_v1 import Container, Pod
@@ -55,9 +58,17 @@ MAX_PORT = 65_535
 
 
 class StreamHandlers:
-    def __init__(self, find: PodLookup, find_metrics: Callable[[str, int], Address | None] = lambda key, port: None):
-        """`find_metrics` returns the address behind a port of an actor's Pod, and None for other Pods and ports."""
-        self._find, self._find_metrics = find, find_metrics
+    def __init__(
+        self,
+        find: PodLookup,
+        find_metrics: Callable[[str, int], Address | None] = lambda key, port: None,
+        run_dir: Path | None = None,
+    ):
+        """`find_metrics` returns the address behind a port of an actor's Pod, and None for other Pods and ports.
+
+        `run_dir` has the inboxes of the callers to which sockets can be passed.
+        """
+        self._find, self._find_metrics, self._run_dir = find, find_metrics, run_dir
         self._script = ScriptRequest()
 
     def register(self, server: Server) -> None:
@@ -128,9 +139,13 @@ class StreamHandlers:
                 continue
             return
         try:
-            connection = await (connect(None, [metrics.host], metrics.port) if metrics else self._connect(request))
+            made = await (connect_socket(None, [metrics.host], metrics.port) if metrics else self._connect(request))
+            connection = None if self._try_to_pass(made, request, context) else await SocketConnection.open(made)
         except ContainerRuntimeError as error:
             raise _to_remote_error(error) from error
+        if connection is None:
+            yield TunnelData(b"")
+            return
         input_task = asyncio.ensure_future(_forward_input_to_connection(connection, inputs))
         try:
             yield TunnelData(b"")
@@ -142,22 +157,32 @@ class StreamHandlers:
             connection.close()
             await _cancel_input_task(input_task)
 
+    def _try_to_pass(self, made: socket.socket, request: TunnelRequest, context: Context) -> bool:
+        if not request.ticket or self._run_dir is None:
+            return False
+        try:
+            pass_socket(made, inbox_path(self._run_dir, context.sender), request.ticket)
+        except OSError:  # the inbox holds only a few sockets at a time
+            return False
+        made.close()
+        return True
+
     def _is_running_simulated(self, request: TunnelRequest) -> bool:
         _, runtime_state, driver = find_pod(self._find, request.namespace, request.pod, request.uid)
         return isinstance(driver.streams, NoStreams) and runtime_state().ready_sandbox is not None
 
-    async def _connect(self, request: TunnelRequest) -> SocketConnection:
+    async def _connect(self, request: TunnelRequest) -> socket.socket:
         pod, runtime_state, driver = find_pod(self._find, request.namespace, request.pod, request.uid)
         found = runtime_state().ready_sandbox
         if found is None:
             raise RemoteError(f"pod {pods.name(pod)} is not running", kind=NOT_RUNNING)
         namespace = await driver.streams.network_namespace_path(found.sandbox.id)
         if request.inside:
-            return await connect(namespace, LOOPBACK_ADDRESSES, request.port)
+            return await connect_socket(namespace, LOOPBACK_ADDRESSES, request.port)
         addresses = list(found.ips) or pod_ips(pod)
         if not addresses:
             raise RemoteError(f"pod {pods.name(pod)} has no address", kind=NOT_RUNNING)
-        return await connect(None, addresses, request.port)
+        return await connect_socket(None, addresses, request.port)
 
     def _find_running(
         self, request: ExecStreamRequest | AttachRequest | CheckStreamRequest, *, is_scripted: bool = False

@@ -5,6 +5,7 @@ creates the socket and exits, so no thread has to switch back. The event loop th
 """
 
 import asyncio
+import contextlib
 import os
 import socket
 from pathlib import Path
@@ -18,6 +19,11 @@ READ_BYTES = 128 * 1024  # per read; a connection buffers up to twice as much
 
 
 async def connect(namespace: Path | None, addresses: list[str], port: int) -> SocketConnection:
+    """Like `connect_socket`, with streams."""
+    return await SocketConnection.open(await connect_socket(namespace, addresses, port))
+
+
+async def connect_socket(namespace: Path | None, addresses: list[str], port: int) -> socket.socket:
     """Connect to the first reachable address from `namespace` (None for the current one). Raises `UnreachableError`."""
     failures = []
     for address in addresses:
@@ -32,9 +38,9 @@ async def connect(namespace: Path | None, addresses: list[str], port: int) -> So
             raise UnreachableError(f"cannot enter the Pod's network namespace: {error.strerror}") from error
         made.setblocking(False)
         try:
+            made.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
             async with asyncio.timeout(CONNECT_TIMEOUT_S):
                 await asyncio.get_running_loop().sock_connect(made, (address, port))
-            reader, writer = await asyncio.open_connection(sock=made, limit=READ_BYTES)
         except TimeoutError:
             made.close()
             failures.append(f"{address}: timed out after {CONNECT_TIMEOUT_S:.0f} s")
@@ -45,7 +51,7 @@ async def connect(namespace: Path | None, addresses: list[str], port: int) -> So
             made.close()
             raise
         else:
-            return SocketConnection(reader, writer)
+            return made
     raise UnreachableError(f"port {port}: {'; '.join(failures)}")
 
 
@@ -56,6 +62,18 @@ class SocketConnection:
         self._reader = reader
         self._writer = writer
         self.streams = reader, writer
+
+    @staticmethod
+    async def open(connected: socket.socket) -> SocketConnection:
+        """Take over a socket. Raises `UnreachableError` if the peer has already reset the connection."""
+        with contextlib.ExitStack() as stack:
+            stack.enter_context(connected)
+            try:
+                reader, writer = await asyncio.open_connection(sock=connected, limit=READ_BYTES)
+            except OSError as error:
+                raise UnreachableError(f"the connection failed: {error}") from error
+            stack.pop_all()
+        return SocketConnection(reader, writer)
 
     async def read(self) -> bytes:
         """Return the next chunk, or b"" at EOF."""

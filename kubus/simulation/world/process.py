@@ -128,6 +128,8 @@ class SimulatedProcess(environment.Environment):
 
     # -- the environment
 
+    can_pass_sockets = False
+
     def monotonic(self) -> float:
         return self._world.timeline.now_s
 

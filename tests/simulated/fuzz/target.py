@@ -73,11 +73,17 @@ class DeadKubelets:
     def open_duplex_stream(self, node: str, request: Request) -> Any:
         raise Unavailable("no such kubelet")
 
+    def socket_inbox(self, node: str) -> None:
+        return None
+
     async def request(self, node: str, request: Request) -> Any:
         raise Unavailable("no such kubelet")
 
     async def stats(self, nodes: Iterable[str]) -> list[NodeStat]:
         return []
+
+    def close(self) -> None:
+        return None
 
 
 class Target:

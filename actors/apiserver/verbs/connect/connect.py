@@ -22,7 +22,7 @@ from kubus.actors.apiserver.request.request_info import RequestInfo, is_true
 from kubus.actors.apiserver.request.resource_version import wait_for_version
 from kubus.actors.apiserver.request.server import Server
 from kubus.actors.apiserver.resources.resource import Resource
-from kubus.actors.apiserver.verbs.connect import channels
+from kubus.actors.apiserver.verbs.connect import channels, tunnel
 from kubus.actors.apiserver.verbs.connect import command as outcome
 from kubus.actors.apiserver.verbs.connect.command import (
     SpdyCommandClient,
@@ -122,7 +122,7 @@ async def handle_port_forward(
         if not 0 < port <= MAX_PORT:
             raise BusError(f"{port} is not a valid port")
         request = TunnelRequest(pod.namespace, pod.name, port, True, pod.uid)
-        return server.kubelets.open_duplex_stream(pod.node, request)
+        return tunnel.open_tunnel(server.kubelets, pod.node, request)
 
     target = f"{pod.name}, uid {pod.uid}"
     if kind == SPDY:

@@ -55,10 +55,6 @@ class TunnelPipe:
         self._tunnel = tunnel
         self._items = aiter(tunnel)
 
-    async def wait_until_connected(self) -> None:
-        """Wait until the kubelet has connected to the Pod. Raises PipeError."""
-        await self.read()
-
     async def write(self, data: bytes) -> None:
         try:
             await self._tunnel.send(TunnelData(data))

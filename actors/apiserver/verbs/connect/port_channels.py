@@ -91,14 +91,12 @@ class PortChannels:
 
     async def _copy_to_client(self, index: int, tunnel: TunnelStream) -> None:
         """Send the Pod's data to the client. EOF closes the connection, because channels cannot be half-closed."""
-        connected = False
         discarded_bytes = 0
         async for item in tunnel:
-            if connected and not item.data:
+            if not item.data:
                 return
-            connected = True
             try:
-                if item.data and not discarded_bytes:
+                if not discarded_bytes:
                     await self._send_on_channel(2 * index, item.data)
                     continue
             except ConnectionClosedError:

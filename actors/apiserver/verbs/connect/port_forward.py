@@ -26,7 +26,10 @@ LINGER_TIMEOUT_S = 30.0  # how long the Pod may keep reading after the client di
 
 
 class TunnelStream(Protocol):
-    """A stream to a kubelet that carries a TCP connection to a Pod. After the first message, an empty one means EOF."""
+    """An open TCP connection to a Pod. An empty TunnelData means that the Pod has closed its direction.
+
+    The iteration ends when both directions are closed. It and `send` raise BusError.
+    """
 
     def __aiter__(self) -> AsyncIterator[Any]: ...
 
@@ -127,7 +130,6 @@ async def _copy_to_pod(data: SpdyStream, tunnel: TunnelStream) -> None:
 
 
 async def _copy_to_client(data: SpdyStream, tunnel: TunnelStream, client_gone: asyncio.Event) -> None:
-    connected = False
     discarded_bytes = 0
     async for item in tunnel:
         if discarded_bytes:
@@ -139,8 +141,7 @@ async def _copy_to_client(data: SpdyStream, tunnel: TunnelStream, client_gone: a
                 if isinstance(error, SessionEnded) and not client_gone.is_set():
                     return  # the client reset only this stream
                 discarded_bytes = len(item.data)
-        elif connected:
+        else:
             await data.end()
-        connected = True
         if discarded_bytes > MAX_DISCARDED_OUTPUT_BYTES:
             return

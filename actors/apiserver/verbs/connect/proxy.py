@@ -27,6 +27,7 @@ from kubus.actors.apiserver.verbs.connect.links import CONTENT_ENCODINGS, PageRe
 from kubus.actors.apiserver.verbs.connect.pipe import Pipe, PipeError, TcpPipe, TlsPipe, TunnelPipe
 from kubus.actors.apiserver.verbs.connect.proxied_response import forwarded_request_headers, proxied_response
 from kubus.actors.apiserver.verbs.connect.target import ProxyTarget
+from kubus.actors.apiserver.verbs.connect.tunnel import open_tunnel
 from kubus.actors.apiserver.verbs.subresources.log import find_external_kubelet
 from kubus.actors.kubelet.messages import NodeRequest, TunnelRequest
 from kubus.api import errors
@@ -94,9 +95,7 @@ async def _connect_to_target(server: Server, target: ProxyTarget, stack: AsyncEx
     pipe: Pipe
     if target.pod and server.kubelets.uses_message_bus(target.node):
         request = TunnelRequest(target.namespace, target.pod, target.port, False, target.uid)
-        tunnel = TunnelPipe(await stack.enter_async_context(server.kubelets.open_duplex_stream(target.node, request)))
-        await tunnel.wait_until_connected()
-        pipe = tunnel
+        pipe = TunnelPipe(await stack.enter_async_context(open_tunnel(server.kubelets, target.node, request)))
     else:
         pipe = await TcpPipe.open(target.address, target.port)
     stack.callback(pipe.close)

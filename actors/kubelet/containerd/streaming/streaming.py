@@ -91,6 +91,7 @@ def network_namespace(sandbox_info: str) -> str:
 CALL_TIMEOUT_S = 10.0  # for calls that containerd or a shim answers immediately
 EXEC_START_TIMEOUT_S = 60.0  # runc joins the container's namespaces; 0.05 s on a healthy machine
 EXEC_KILL_TIMEOUT_S = 15.0  # from SIGKILL until the process exits and the shim releases its stdio
+MAX_CACHED_NAMESPACES = 256  # more than the Pods of a node
 
 
 class ContainerdStreams:
@@ -100,6 +101,7 @@ class ContainerdStreams:
         """Create the session manager. Calls through `call_surviving_crash` complete even if the kubelet crashes."""
         self._call, self._call_surviving_crash = call, call_surviving_crash
         self._folder = folder
+        self._namespaces: dict[str, str] = {}  # the paths of network namespaces, by sandbox ID
         self._running: dict[str, ExecProcess] = {}  # by directory name
         self._cleaning: set[asyncio.Task[None]] = set()
 
@@ -125,9 +127,14 @@ class ContainerdStreams:
         return await AttachSession.open(response.url, stdio)
 
     async def network_namespace_path(self, sandbox_id: str) -> Path | None:
-        request = cri.PodSandboxStatusRequest(pod_sandbox_id=sandbox_id, verbose=True)
-        response = await self._call("PodSandboxStatus", request, CALL_TIMEOUT_S)
-        path = network_namespace(response.info["info"])
+        if (path := self._namespaces.get(sandbox_id)) is None:
+            request = cri.PodSandboxStatusRequest(pod_sandbox_id=sandbox_id, verbose=True)
+            response = await self._call("PodSandboxStatus", request, CALL_TIMEOUT_S)
+            path = network_namespace(response.info["info"])
+            if len(self._namespaces) >= MAX_CACHED_NAMESPACES:
+                self._namespaces.clear()
+            if not path.startswith("/proc/"):  # a process ID is reused, but the random name of a mount is not
+                self._namespaces[sandbox_id] = path
         return Path(path) if path else None
 
     async def kill_orphaned_execs(self) -> None:

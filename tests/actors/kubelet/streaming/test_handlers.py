@@ -2,11 +2,12 @@
 
 import asyncio
 import socket
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, closing
 from types import SimpleNamespace
 
 import pytest
 
+from kubus.actors.apiserver.verbs.connect import tunnel
 from kubus.actors.kubelet.messages import (
     BAD_REQUEST,
     FAILED,
@@ -38,6 +39,7 @@ from kubus.actors.kubelet.runtime.runtime import (
 from kubus.actors.kubelet.streaming.handlers import StreamHandlers
 from kubus.actors.kubelet.streaming.process import NoStreams, OutputChunk, Stdio
 from kubus.bus import Client, RemoteError, Server, ipc_endpoint
+from kubus.runtime.socket_passing import SocketInbox, inbox_path
 
 POD = {
     "metadata": {"name": "web", "namespace": "default", "uid": "u1"},
@@ -129,7 +131,8 @@ async def serving(tmp_path, streams=None, state=ContainerState.RUNNING):
     runtime = PodRuntime((sandbox,), tuple(container(name, state) for name in ("main", "shell")))
     driver = SimpleNamespace(streams=streams)
     server = Server("kubelet@w1", ipc_endpoint(tmp_path, "kubelet@w1", "work"))
-    StreamHandlers(lambda key: (POD, lambda: runtime, driver) if key == "default/web" else None).register(server)
+    find = {"default/web": (POD, lambda: runtime, driver)}.get
+    StreamHandlers(find, run_dir=tmp_path).register(server)
     server.start()
     client = Client("apiserver@m1")
     try:
@@ -332,6 +335,40 @@ def test_tunnel_connects_to_a_listening_port(tmp_path, inside):
                 stream.end()
                 assert [item.data async for item in stream] == [b"", b"you said hello", b""]
 
+    run(scenario())
+
+
+@pytest.mark.parametrize(
+    ("inbox_of", "max_passed", "is_passed"),
+    [("apiserver@m1", 1, True), ("apiserver@m1", 0, False), ("other", 1, False)],
+)
+def test_a_tunnel_is_the_same_whether_its_socket_is_passed(tmp_path, monkeypatch, inbox_of, max_passed, is_passed):
+    async def scenario():
+        async def greet_then_read(reader, writer):
+            writer.write(b"hello")
+            writer.write_eof()
+            received.set_result(await reader.read())
+            writer.close()
+
+        received, data = asyncio.Future(), bytes(range(256)) * 20_000
+        listener = await asyncio.start_server(greet_then_read, "127.0.0.1", 0)
+        request = TunnelRequest("default", "web", listener.sockets[0].getsockname()[1])
+        async with listener, serving(tmp_path) as (_, open_stream):
+            with closing(SocketInbox(inbox_path(tmp_path, inbox_of))) as inbox:
+                kubelets = SimpleNamespace(
+                    socket_inbox=lambda node: inbox, open_duplex_stream=lambda node, request: open_stream(request)
+                )
+                async with tunnel.open_tunnel(kubelets, "w1", request) as opened:
+                    assert isinstance(opened, tunnel.SocketTunnel) == is_passed
+                    assert [(await anext(aiter(opened))).data for _ in range(2)] == [b"hello", b""]
+                    for start in range(0, len(data), 100_000):
+                        await opened.send(TunnelData(data[start : start + 100_000]))
+                    opened.end()
+                    assert [item async for item in opened] == []
+                assert await received == data
+                assert inbox.tickets_in_use == 0
+
+    monkeypatch.setattr(tunnel, "MAX_PASSED_SOCKETS", max_passed)
     run(scenario())
 
 

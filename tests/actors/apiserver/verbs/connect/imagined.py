@@ -234,6 +234,9 @@ class Kubelets:
         finally:
             stream.closed.set()
 
+    def socket_inbox(self, node: str) -> None:
+        return None
+
     async def request(self, node: str, request):
         self.opened.append((node, request, None))
         if isinstance(self.answer, BusError):

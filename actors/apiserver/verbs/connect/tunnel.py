@@ -1,0 +1,71 @@
+"""TCP connections to Pods, which their kubelets open.
+
+A kubelet on this machine passes its socket to the API server. Any other kubelet relays the data over the message bus.
+"""
+
+import asyncio
+import socket
+from collections.abc import AsyncGenerator
+from contextlib import ExitStack, asynccontextmanager, suppress
+from typing import TYPE_CHECKING
+
+from msgspec import structs
+
+from kubus.actors.apiserver.verbs.connect.port_forward import TunnelStream
+from kubus.actors.kubelet.messages import TunnelData, TunnelRequest
+
+if TYPE_CHECKING:
+    from kubus.actors.apiserver.request.server import KubeletClient
+
+READ_BYTES = 256 * 1024
+MAX_PASSED_SOCKETS = 256  # further connections are relayed, so that they cannot use up the API server's descriptors
+
+
+@asynccontextmanager
+async def open_tunnel(kubelets: KubeletClient, node: str, request: TunnelRequest) -> AsyncGenerator[TunnelStream]:
+    """Connect to a port of a Pod. Raises ApiError if the Node has no kubelet, and BusError for other failures."""
+    with ExitStack() as stack:
+        inbox = kubelets.socket_inbox(node)
+        if inbox is not None and inbox.tickets_in_use < MAX_PASSED_SOCKETS:
+            request = structs.replace(request, ticket=stack.enter_context(inbox.issue_ticket()))
+        async with kubelets.open_duplex_stream(node, request) as relayed:
+            await anext(aiter(relayed), None)  # the kubelet has connected
+            passed = inbox.socket_for(request.ticket) if inbox is not None and request.ticket else None
+            if passed is None:
+                yield relayed
+                return
+        yield SocketTunnel(passed)
+
+
+class SocketTunnel:
+    """A tunnel on the socket itself. As in a relayed one, a broken connection reads as EOF and discards data."""
+
+    def __init__(self, connection: socket.socket) -> None:
+        self._socket, self._loop = connection, asyncio.get_running_loop()
+        self._has_pod_ended = False
+        self._caller_ended = asyncio.Event()
+
+    def __aiter__(self) -> SocketTunnel:
+        return self
+
+    async def __anext__(self) -> TunnelData:
+        if self._has_pod_ended:
+            await self._caller_ended.wait()
+            raise StopAsyncIteration
+        try:
+            data = await self._loop.sock_recv(self._socket, READ_BYTES)
+        except OSError:
+            data = b""
+        self._has_pod_ended = not data
+        return TunnelData(data)
+
+    async def send(self, record: TunnelData) -> None:
+        try:
+            await self._loop.sock_sendall(self._socket, record.data)
+        except OSError:  # what the Pod has sent before, such as an early response, can still be read
+            self._caller_ended.set()
+
+    def end(self) -> None:
+        self._caller_ended.set()
+        with suppress(OSError):  # the Pod has reset the connection
+            self._socket.shutdown(socket.SHUT_WR)
