@@ -42,15 +42,26 @@ _TEXT_ENDS = {
 _COMMENT_END = re.compile(b"-->")
 _LONGEST_END = len(b"</noframes>")
 
-_find_markup = re.compile(rb"<(?:!(?=--)|([a-zA-Z][^\s/>]*)|!?-?\Z)").search
-# The end of a tag, or an attribute with its name and value. A quoted value that has not ended takes all that is left.
-_match_in_tag = re.compile(rb"""[\s/]*(?:>|([^\s/>][^\s/>=]*)(?:\s*=\s*("[^"]*"?|'[^']*'?|[^\s>]*))?)""").match
+# An attribute with its name and value. A quoted value that has not ended takes all that is left.
+_ATTRIBUTE = rb"""([^\s/>][^\s/>=]*)(?:\s*=\s*("[^"]*"?|'[^']*'?|[^\s>]*))?"""
+_TAG_NAME = rb"[a-zA-Z][^\s/>]*+"
+_TEXT = rb"[^<]++|<(?!!--|[a-zA-Z]|!?-?\Z)"  # includes end tags
+_OTHER_TAG = rb"<(?!(?i:%b)[\s/>])%b(?:[\s/]*+%b)*+[\s/]*+>" % (
+    b"|".join([*_LINK_ATTRIBUTES, *_TEXT_ENDS]),
+    _TAG_NAME,
+    re.sub(rb"\((?!\?)", b"(?:", _ATTRIBUTE),
+)
+# What needs no attention, and then the beginning of a comment or of a tag, if one follows.
+_match_next = re.compile(rb"((?:%b|%b)*+)(?:<!(?=--)|<(%b))?" % (_TEXT, _OTHER_TAG, _TAG_NAME)).match
+_match_in_tag = re.compile(rb"[\s/]*(?:>|%b)" % _ATTRIBUTE).match
 _match_url = re.compile(r"((?:[a-zA-Z][a-zA-Z0-9+.-]*:)?//([^/?#]*))?([^?#]*)(.*)", re.DOTALL).match
 _unescape_slashes = re.compile(rb"&(?:#x2[fF]|#47|sol);").sub
 
 
 def clean_path(path: str) -> str:
     """Resolve the dots and repeated slashes of an absolute path, and keep a final slash."""
+    if path.startswith("/") and "//" not in path and "/." not in path:
+        return path
     return posixpath.normpath("/" + path.lstrip("/")).rstrip("/") + ("/" if path.endswith("/") else "")
 
 
@@ -98,24 +109,24 @@ class HtmlRewriter:
         return self._pending
 
     def _read_next(self, page: bytes, start: int, parts: list[bytes]) -> int:
-        """Append the next text or tag to `parts`, and return where it ends. Return `start` if it is incomplete."""
+        """Append the next complete part of the page to `parts`, and return where it ends."""
         if self._text_end is not None:
             found = self._text_end.search(page, start)
             end = found.end() if found else max(start, len(page) - _LONGEST_END)
             self._text_end = None if found else self._text_end
-        elif (found := _find_markup(page, start)) is None or found.start() > start:
-            end = found.start() if found else len(page)
-        elif found[1]:
-            return self._read_tag(page, found, parts)
-        elif page.startswith(b"<!--", start):
-            end, self._text_end = found.end(), _COMMENT_END
         else:
-            return start
+            found = _match_next(page, start)
+            assert found is not None, "the pattern matches any text"
+            if found[2]:
+                parts.append(found[1])
+                return self._read_tag(page, found, parts)
+            end = found.end()
+            self._text_end = _COMMENT_END if end > found.end(1) else None
         parts.append(page[start:end])
         return end
 
     def _read_tag(self, page: bytes, tag: re.Match[bytes], parts: list[bytes]) -> int:
-        name, copied, position = tag[1].lower(), tag.start(), tag.end()
+        name, copied, position = tag[2].lower(), tag.end(1), tag.end()
         links = _LINK_ATTRIBUTES.get(name, ())
         own: list[bytes] = []
         while found := _match_in_tag(page, position):
@@ -127,7 +138,7 @@ class HtmlRewriter:
             if found[2] and found[1].lower() in links:
                 own += (page[copied : found.start(2)], self._rewrite_value(found[2]))
                 copied = position
-        return tag.start()
+        return tag.end(1)
 
     def _rewrite_value(self, value: bytes) -> bytes:
         quote = value[:1] if value[:1] in (b'"', b"'") else b""
