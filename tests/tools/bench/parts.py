@@ -77,6 +77,8 @@ OTHER_PARTS = {
     "traffic": "bench_traffic",
     "fork": "bench_fork",
     "fork-real": "bench_fork --real",
+    "fork-images": "bench_fork --images",
+    "tunnels": "bench_tunnels",
     "time": "bench_time",
     "clean": "bench_clean",
     "clean-real": "bench_clean --real",

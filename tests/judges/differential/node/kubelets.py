@@ -12,9 +12,11 @@ import shlex
 import shutil
 import subprocess
 import tempfile
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
+from typing import Any
 
 import psutil
 import yaml
@@ -26,13 +28,14 @@ from kubus.containerd.paths import ContainerdPaths, containerd_paths
 from kubus.node.images import builtin
 from kubus.node.machine import CGROUP_ROOT
 from tests.judges.conformance.access import Api
-from tests.judges.differential.reference import VERSION, feature_set, need
+from tests.judges.differential.reference import VERSION, Reference, feature_set, need
 from tests.support.cluster import NODE_ADDRESS, STARTUP_TIMEOUT_S, Cluster
 from tests.support.polling import eventually
 from tests.support.real_tier import need_real
 
 SIDES = ("kubus", "reference")  # the Nodes are named node-kubus and node-reference
 REFERENCE_NODE = "node-reference"
+REFERENCE_NODE_PATH = f"/api/v1/nodes/{REFERENCE_NODE}"
 CLUSTER_DNS = "10.96.0.10"
 RESOLV_CONF = "nameserver 192.0.2.53\nsearch example.test\noptions timeout:1\n"
 # These gates are off in 1.34 and on in 1.36. Both sides enable them, so that their features are compared.
@@ -96,8 +99,29 @@ def started(*, with_reference: bool = True) -> Iterator[Nodes]:
         cluster.up()
         nodes = Nodes(cluster, Api(cluster), directory)
         if kubelet:
-            stack.enter_context(_reference_kubelet(kubelet, nodes))
+            _write_credentials(nodes)
+            stack.enter_context(_reference_kubelet(kubelet, nodes, partial(nodes.api.json, "GET", REFERENCE_NODE_PATH)))
         yield nodes
+
+
+@contextlib.contextmanager
+def started_apart() -> Iterator[tuple[Nodes, Reference]]:
+    """Like `started`, but the reference kubelet joins Kubernetes' own control plane, in the same network namespace."""
+    with started(with_reference=False) as nodes:
+        _write_credentials(nodes)
+        pki, flags = PkiPaths(nodes.cluster.data_dir / "pki"), ["--kubelet-preferred-address-types=InternalIP"]
+        pair = issue_client_certificate(pki, "kube-apiserver", ["system:masters"])
+        for name, content in zip(("kubelet-client-certificate", "kubelet-client-key"), pair, strict=True):
+            (nodes.directory / name).touch(0o600)
+            (nodes.directory / name).write_bytes(content)
+            flags.append(f"--{name}={nodes.directory / name}")
+        with Reference(
+            controllers=True, namespace=nodes.cluster.namespace, flags={"kube-apiserver": flags}, for_benchmarks=True
+        ) as plane:
+            shutil.copy(plane.kubeconfig, nodes.directory / "kubeconfig")
+            get = (f"--kubeconfig={plane.kubeconfig}", "get", "--raw", REFERENCE_NODE_PATH)
+            with _reference_kubelet(need("kubelet"), nodes, lambda: json.loads(nodes.cluster.kubectl(*get))):
+                yield nodes, plane
 
 
 def _cluster_config(directory: Path, version: str) -> str:
@@ -123,12 +147,11 @@ def _cluster_config(directory: Path, version: str) -> str:
 
 
 @contextlib.contextmanager
-def _reference_kubelet(program: str, nodes: Nodes) -> Iterator[None]:
+def _reference_kubelet(program: str, nodes: Nodes, read_node: Callable[[], Any]) -> Iterator[None]:
     directory, cgroup = nodes.directory, nodes.directory.name
     paths = containerd_paths(directory, "r")
     child.prepare_directories_and_config(paths, "runc")
     _write_network_config(paths)
-    _write_credentials(nodes)
     (directory / "kubelet.yaml").write_text(yaml.safe_dump(_kubelet_config(directory, paths, cgroup)))
     command = ["unshare", "--mount", "--pid", "--kill-child", "--mount-proc", "sh", "-ec", _script(program, paths)]
     log = directory / "kubelet.log"
@@ -139,7 +162,7 @@ def _reference_kubelet(program: str, nodes: Nodes) -> Iterator[None]:
             stderr=output, start_new_session=True,  # as a daemon, so that it gets its own share of the CPU
         )  # fmt: skip
         try:
-            eventually(lambda: process.poll() is not None or _is_ready(nodes.api), "the Node", STARTUP_TIMEOUT_S)
+            eventually(lambda: process.poll() is not None or _is_ready(read_node()), "the Node", STARTUP_TIMEOUT_S)
             assert process.poll() is None, f"the reference kubelet exited:\n{log.read_text()[-3000:]}"
             yield
         finally:
@@ -224,8 +247,7 @@ def _write_credentials(nodes: Nodes) -> None:
     (nodes.directory / "kubeconfig").write_text(yaml.safe_dump(kubeconfig))
 
 
-def _is_ready(api: Api) -> bool:
-    node = api.json("GET", f"/api/v1/nodes/{REFERENCE_NODE}")
+def _is_ready(node: Any) -> bool:
     is_ready = any(one["type"] == "Ready" and one["status"] == "True" for one in node["status"]["conditions"])
     return is_ready and not node["spec"].get("taints")
 
