@@ -1,5 +1,5 @@
 # The nodes of `single`, with what tutorials, charts and CI scripts expect of a stock Kubernetes cluster. This is the
-# default for `kubus run` and `pytest --kubus`. See docs/reference/stock.md.
+# default for `kubus run` and `pytest --kubus`. See docs/guides/existing-suites.md.
 name: kubus
 
 mirror_pods: true

@@ -178,7 +178,7 @@ class ControllerConfig(msgspec.Struct, forbid_unknown_fields=True, frozen=True):
     retry_period_s: float = 2.0
     # Names of built-in controllers that do not run, such as `deployment`, so that another program can replace them.
     disabled: list[str] | msgspec.UnsetType = msgspec.UNSET
-    # Let each controller act as [its own ServiceAccount](stock.md#controller-identities). If not set, false.
+    # Let each controller act as the ServiceAccount that it has in Kubernetes. If not set, false.
     use_service_account_credentials: bool | msgspec.UnsetType = msgspec.UNSET
 
 
@@ -475,7 +475,7 @@ class ClusterConfig(msgspec.Struct, forbid_unknown_fields=True, frozen=True):
     # The first user ID that [custom actors](../guides/python.md#users-and-permissions) run as. Each further role of
     # custom actor gets the next ID. With 0, all of them run as root. Defaults to 60706.
     custom_actor_user: int | msgspec.UnsetType = msgspec.UNSET
-    # Serve the [metrics](../guides/monitoring.md#metrics-of-the-other-components) of the scheduler, controller manager,
+    # Serve the [metrics](../guides/debugging.md#metrics-of-the-other-components) of the scheduler, controller manager,
     # proxy and DNS server on their node's address. Defaults to true.
     component_metrics: bool | msgspec.UnsetType = msgspec.UNSET
     # [Settings of image registries](../guides/images.md#registries), by host and optional port. The key "*" sets
@@ -512,18 +512,18 @@ class ClusterConfig(msgspec.Struct, forbid_unknown_fields=True, frozen=True):
     resource_metrics: bool | msgspec.UnsetType = msgspec.UNSET
     # The name under which [`kubus kind`](../guides/kind.md) created the cluster.
     kind_name: str | msgspec.UnsetType = msgspec.UNSET
-    # Record [traces](../guides/tracing.md) from the start, as after `kubus trace --on`. If not set, false.
+    # Record [traces](../guides/debugging.md#tracing) from the start, as after `kubus trace --on`. If not set, false.
     tracing: bool | msgspec.UnsetType = msgspec.UNSET
     # Plugins and profiles of the scheduler.
     scheduler: SchedulerConfig | msgspec.UnsetType = msgspec.UNSET
     # The built-in [StorageClass](../guides/storage.md) to make the default. If not set, a new cluster has `standard`.
     default_storage_class: Literal["standard", "virtual-disk"] | msgspec.UnsetType = msgspec.UNSET
-    # Whether the class `standard` creates [virtual disks](../guides/virtual-disks.md#disks-for-the-standard-class).
+    # Whether the class `standard` creates [virtual disks](chaos.md#virtual-disks).
     virtual_disks: bool | msgspec.UnsetType = msgspec.UNSET
     # The type of the PersistentVolumes that the built-in StorageClasses create. The default is local, because
     # [backup agents](../guides/storage.md#backup-and-moving) skip hostPath volumes.
     volume_type: Literal["hostPath", "local"] | msgspec.UnsetType = msgspec.UNSET
-    # Create the [workloads](stock.md#system-pods) coredns and kube-proxy. Requires `mirror_pods`. If not set, false.
+    # Create the workloads coredns and kube-proxy. Requires `mirror_pods`. If not set, false.
     system_workloads: bool | msgspec.UnsetType = msgspec.UNSET
     # What a fork cannot reach of the cluster from which it was copied.
     original: OriginalConfig | msgspec.UnsetType = msgspec.UNSET

@@ -46,7 +46,7 @@ def _split_cidrs(text: str) -> tuple[str, ...]:
 
 
 class OriginalConfig(msgspec.Struct, forbid_unknown_fields=True, frozen=True):
-    """What the Pods of a [fork](../guides/fork.md) cannot reach. `kubus fork` sets it, and later starts keep it."""
+    """What the Pods of a fork cannot reach. `kubus fork` sets it, and later starts keep it."""
 
     addresses: list[str] = []  # CIDRs and address ranges of the original cluster.
     ports: list[str] = []  # Ports and port ranges of this machine that belong to the original cluster.

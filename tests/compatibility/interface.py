@@ -36,7 +36,11 @@ NOT_CALLABLE = "-"
 BUS_CLIENT = "kubus.bus:Client"  # the only public name beside `kubus.__all__` and `kubus.api_types`
 FIXTURE_CLASS = "kubus.testing.cluster:Cluster"  # only the fixture constructs it
 PYTHON_API_PAGE = Path("docs/reference/python-api.md")
-ROUTE_PAGES = (Path("docs/reference/kubelet.md"), *Path("docs").glob("*/monitoring.md"))
+ROUTE_PAGES = (
+    Path("docs/reference/kubelet.md"),
+    *Path("docs").glob("*/monitoring.md"),
+    *Path("docs").glob("*/debugging.md"),
+)
 KUBELET_PROXY = "/api/v1/nodes/w1/proxy"
 
 

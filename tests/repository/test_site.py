@@ -102,7 +102,7 @@ def test_a_search_finds_the_guide_among_the_first_three(phone: Page):
         "partition": "chaos",
         "private registry": "registries",
         "port-forward": "networking",
-        "flaky": "troubleshooting",
+        "flaky": "debugging",
     }
     for query, guide in guides.items():
         open_menu(phone)

@@ -248,8 +248,8 @@ class AsyncConnection:
     ) -> History:
         """Return the latest revisions of an object, oldest first. The object may have been deleted.
 
-        See docs/guides/history.md. Raises LookupError for an unknown resource, ValueError for another invalid argument,
-        and BusError if no API server responds.
+        Raises LookupError for an unknown resource, ValueError for another invalid argument, and BusError if no API
+        server responds.
 
         Args:
             resource: An object, a "KIND/NAME", or a resource such as "pods".

@@ -1,4 +1,4 @@
-"""`kubus fork`: starts a copy of a cluster on the same machine. See docs/guides/fork.md.
+"""`kubus fork`: starts a copy of a cluster on the same machine. See docs/guides/debugging.md.
 
 A fork saves a snapshot of the original, restores it with other addresses and ports, and starts the result.
 

@@ -54,7 +54,7 @@ def targets(simulation: Simulation) -> list[str]:
 
 
 def proxy_service() -> Object:
-    (text,) = examples("monitoring.md", "Metrics of the other components")
+    (text,) = examples("debugging.md", "Metrics of the other components")
     return dict(yaml.safe_load(text))
 
 

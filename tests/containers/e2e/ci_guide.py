@@ -14,12 +14,12 @@ def _without_installation(lines: list[str]) -> list[str]:
 
 
 def github_commands() -> list[str]:
-    (workflow,) = examples("ci.md", "GitHub Actions")
+    (workflow,) = examples("existing-suites.md", "GitHub Actions")
     return _commands_of(workflow)
 
 
 def one_step_command() -> str:
-    (workflow,) = examples("ci.md", "Run a suite in one step")
+    (workflow,) = examples("existing-suites.md", "Run a suite in one step")
     (command,) = _commands_of(workflow)
     return command
 
@@ -30,11 +30,11 @@ def _commands_of(workflow: str) -> list[str]:
 
 
 def gitlab_commands() -> list[str]:
-    (pipeline,) = examples("ci.md", "GitLab CI")
+    (pipeline,) = examples("existing-suites.md", "GitLab CI")
     job = yaml.safe_load(pipeline)["test"]
     return _without_installation([*job["before_script"], *job["script"], *job["after_script"]])
 
 
 def dev_container() -> dict:
-    (settings,) = examples("ci.md", "Dev containers")
+    (settings,) = examples("existing-suites.md", "Dev containers")
     return json.loads(settings)

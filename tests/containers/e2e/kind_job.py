@@ -49,7 +49,7 @@ def action_command(inputs: dict[str, str], directory: Path, step: str, runner: s
 def run_job(terminal: Terminal) -> None:
     """Create, use and delete the cluster `dev`. The caller checks what is left of it."""
     run = terminal.type
-    (config,), (workflow,) = examples("kind.md", "Config files"), examples("ci.md", "Replace helm/kind-action")
+    (config,), (workflow,) = examples("kind.md", "Config files"), examples("kind.md", "Replace helm/kind-action")
     _, action, *steps = yaml.safe_load(workflow)["jobs"]["test"]["steps"]
     run(f"mkdir site runner && echo hello >site/index.html && echo {shlex.quote(config)} >kind.yaml")
     # This network has no package index. tests/judges/apps/long_kind_action.py runs the step with pip.

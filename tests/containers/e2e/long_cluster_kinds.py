@@ -30,6 +30,15 @@ LIMIT_S = 600.0  # for one command, which may build the node image
 MARKERS = {"native": [], "rootless": ["rootless"], "docker": ["docker.json"]}  # in the data directory
 REDIS_PACKAGES = ("redis-server", "redis-tools", "libjemalloc2", "liblzf1")
 WEB_EXAMPLES = examples("chaos.md", "Find dropped requests")
+CHAOS_EXAMPLES = [
+    *examples("chaos.md", "Find lost writes"),
+    *examples("chaos.md", "Replay and fix the failure"),
+    *examples("chaos.md", "Use commands instead of Python"),
+    *examples("chaos.md", "Check that Pods recover"),
+    *examples("chaos.md", "Test the cluster"),
+    *examples("chaos.md", "Probes"),
+    *examples("chaos.md", "Run chaos tests from Python"),
+]
 COLLECTOR = """
 import http.server
 
@@ -141,7 +150,8 @@ def test_client_guide(terminal: Terminal, kind: str):
 
 def test_tracing_guide(terminal: Terminal, kind: str):
     start(terminal, kind)
-    first, listing, stop, send_one, send_all = examples("tracing.md")
+    first, listing, stop = examples("debugging.md", "Tracing")
+    send_one, send_all = examples("debugging.md", "Exporting to OpenTelemetry")
     tree = run_example(terminal, first)
     assert "scheduler@m1" in tree and "StartContainer" in tree and "Incomplete" not in tree
     assert "create deployments.apps/web" in run_example(terminal, listing)
@@ -175,9 +185,7 @@ def redis() -> Iterator[str]:
 def test_chaos_guide(terminal: Terminal, kind: str, redis: str):
     start(terminal, kind)
     terminal.type(redis)
-    for example in examples("chaos.md")[len(WEB_EXAMPLES) :]:
-        if example.startswith("with cluster.record"):  # tests/containers/faults/long_examples.py runs the whole program
-            continue
+    for example in CHAOS_EXAMPLES:
         if example.startswith("def write"):  # the reader edits the workload
             store = terminal.folder / "store.py"
             store.write_text(re.sub(r"def write.*\n.*", example, store.read_text()))

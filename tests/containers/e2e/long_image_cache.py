@@ -20,7 +20,7 @@ program = private_registry.program
 
 
 def test_rootless_jobs_that_keep_only_what_the_ci_guide_names(program: str, tmp_path: Path):
-    ((step,),) = map(yaml.safe_load, examples("ci.md", "Keep images between jobs"))
+    ((step,),) = map(yaml.safe_load, examples("existing-suites.md", "Keep images between jobs"))
     path = step["with"]["path"]
     restore = f"if [ -d {path} ]; then cp -r --no-preserve=mode {path} saved; rm -r ~/.cache/*/*; mv saved {path}; fi"
     with user_session() as session, serving_image(session.namespace, program, tmp_path, "127.0.0.1:5000") as downloads:

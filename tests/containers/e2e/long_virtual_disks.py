@@ -1,4 +1,4 @@
-"""The example of docs/guides/virtual-disks.md, and what `long_data_safety.py` does not do to a virtual disk."""
+"""The example of docs/reference/chaos.md, and what `long_data_safety.py` does not do to a virtual disk."""
 
 import subprocess
 import sys
@@ -38,7 +38,7 @@ def cluster() -> Iterator[Cluster]:
 
 def test_the_example_of_the_guide(cluster: Cluster):
     cluster.apply(examples("storage.md", "Using a volume")[0])
-    (script,) = examples("virtual-disks.md", "Losing power")
+    (script,) = examples("chaos.md", "Losing power")
     assert cluster.run(sys.executable, "-c", script).stdout.split() == ["synced"]
 
 

@@ -1,4 +1,4 @@
-"""`kubus fork`, as docs/guides/fork.md describes it."""
+"""`kubus fork`, as docs/guides/debugging.md describes it."""
 
 import base64
 import json
@@ -213,7 +213,7 @@ def deploy_and_fork(shell: Terminal, *, has_routes: bool) -> tuple[Side, Side]:
     original.write("before")
     original.assert_serves("before", has_routes=has_routes)
 
-    fork, _ = examples("fork.md", "Fork a cluster")
+    fork, _ = examples("debugging.md", "Fork a cluster")
     assert "Copied 1 volume and 1 image" in shell.type(fork)
     copy.assert_serves("before", has_routes=has_routes)
     assert copy.kubectl("exec app -- head -n 1 /built") == "FROM kubus.local/toolbox:latest\n"
@@ -265,7 +265,7 @@ def test_the_original_outlives_its_copies(tmp_path: Path, config: str, options: 
         cluster.up(*options)
         shell = Terminal(cluster, tmp_path)
         original, _ = deploy_and_fork(shell, has_routes=True)
-        _, delete = examples("fork.md", "Fork a cluster")
+        _, delete = examples("debugging.md", "Fork a cluster")
         shell.type(delete)
         assert traces.of_cluster(cluster.copy) == []
         original.assert_serves("before", "original")

@@ -42,8 +42,6 @@ project = user_project.project  # a fixture
 def test_the_pages_lead_with_two_lines_that_work(project: Project):
     (lines,) = {
         examples("README.md", "Test")[0],
-        *examples("pytest.md", "Testing with pytest"),
-        *examples("ci.md", "CI systems and containers"),
         *examples("existing-suites.md", "Run an existing test suite"),
     }
     project.write("make", "#!/bin/sh\nrecord; kubectl create configmap made")

@@ -28,7 +28,7 @@ kubectl --kubeconfig printed --context kind-kind get pod app
 @pytest.mark.real
 @pytest.mark.timeout(600)
 def test_a_makefile_for_kind_uses_the_temporary_cluster():
-    (line,) = examples("test-tools.md", "kind inside a run")
+    (line,) = examples("kind.md", "kind inside a run")
     with login_for("native") as terminal:
         (terminal.folder / "make").write_text(MAKE)
         terminal.type("chmod +x make; mkdir app; echo FROM kubus.local/toolbox >app/Dockerfile; export PATH=$PWD:$PATH")

@@ -1,4 +1,4 @@
-"""Each fault of Pods as the Pods see it, its end after a crash, and the examples of docs/reference/faults.md.
+"""Each fault of Pods as the Pods see it, its end after a crash, and the examples of docs/reference/chaos.md.
 
 With KUBUS_TEST_RUNTIME=docker, the Pods run in Docker. tests/containers/machines/long_systemd.py covers netem and
 cgroup v2.
@@ -392,16 +392,16 @@ def test_an_interrupted_fault_is_applied_again_and_reported(workload: Workload):
 @pytest.mark.long
 def test_documented_python_example_works(workload: Workload):
     """It calls kubectl, so it runs in the cluster's network namespace."""
-    (example,) = examples("faults.md", "Python methods")
+    (example,) = examples("chaos.md", "Python methods")
     call = f"import kubus; test_web_needs_the_database(kubus.connect({str(workload.cluster.data_dir)!r}))"
     workload.cluster.run(sys.executable, "-c", f"{example}\n{call}")
 
 
 @pytest.mark.long
 def test_documented_commands_work(workload: Workload, tmp_path):
-    split, from_file = examples("faults.md", "Chaos Mesh manifests")
+    split, from_file = examples("chaos.md", "Chaos Mesh manifests")
     (tmp_path / "split.yaml").write_text(split)
-    for command in (*examples("faults.md", "Faults of Pods"), from_file):
+    for command in (*examples("chaos.md", "Faults of Pods"), from_file):
         words = shlex.split(command.replace("60", "2").replace("split.yaml", f"{tmp_path}/split.yaml"))[1:]
         output = workload.cluster.kubus(*words, limit_s=200).stdout
         assert "packets were dropped" in output and "passed: " in output

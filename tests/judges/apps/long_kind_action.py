@@ -17,7 +17,7 @@ pytestmark = pytest.mark.long
 
 def test_actionlint_accepts_the_workflows_and_the_action(prefix: Path, tmp_path: Path):
     shutil.copy(ROOT / "action.yml", tmp_path)
-    (workflow,) = examples("ci.md", "Replace helm/kind-action")
+    (workflow,) = examples("kind.md", "Replace helm/kind-action")
     (tmp_path / ".git").mkdir()
     shutil.copytree(ROOT / ".github", tmp_path / ".github")
     (tmp_path / ".github/workflows/guide.yml").write_text(workflow.replace("OWNER/kubus@main", "./"))

@@ -86,7 +86,7 @@ def screen(cluster: Cluster, prefix: Path) -> Iterator[Screen]:
 
 
 def test_collector_joins_the_span_of_a_client_and_the_trace_of_its_rollout(cluster: Cluster, screen: Screen, tmp_path):
-    send_one, send_all = examples("tracing.md", "Exporting to OpenTelemetry")
+    send_one, send_all = examples("debugging.md", "Exporting to OpenTelemetry")
     terminal = Terminal(cluster, tmp_path)
     cluster.kubus("trace", "--on")
     try:

@@ -109,7 +109,7 @@ def deploy(cluster: Cluster, files: dict[str, Object]) -> None:
         spec = {"clusterIP": "None", "selector": selector, "ports": [{"name": "http-metrics", "port": port}]}
         objects.append({"apiVersion": "v1", "kind": "Service", "metadata": metadata, "spec": spec})
     cluster.apply(json.dumps({"apiVersion": "v1", "kind": "List", "items": objects}))
-    (proxy_service,) = examples("monitoring.md", "Metrics of the other components")
+    (proxy_service,) = examples("debugging.md", "Metrics of the other components")
     cluster.apply(proxy_service)
     cluster.kubectl("-n", "monitoring", "rollout", "status", "deploy/prometheus", "--timeout=3m", limit_s=200)
 

@@ -93,13 +93,13 @@ def follow(terminal: Terminal, recipe: str, program: str | Path, files: dict[str
 
 @pytest.mark.parametrize(("number", "test"), [(0, FIXTURE_TEST), (1, CONSTRUCTOR_TEST)], ids=["option", "link"])
 def test_pytest_kind(terminal: Terminal, plugins: Path, number: int, test: str):
-    recipe = examples("test-tools.md", "pytest-kind")[number]
+    recipe = examples("kind.md", "pytest-kind")[number]
     assert "1 passed" in follow(terminal, recipe, plugins, {"test_it.py": test})
     assert terminal.type("kubus kind get clusters") == ""
 
 
 def test_pytest_kubernetes(terminal: Terminal, plugins: Path):
-    (recipe,) = examples("test-tools.md", "pytest-kubernetes")
+    (recipe,) = examples("kind.md", "pytest-kubernetes")
     assert "1 passed" in follow(terminal, recipe, plugins, {"test_it.py": KUBERNETES_TEST})
     assert terminal.type("kubus kind get clusters") == ""
 
@@ -107,7 +107,7 @@ def test_pytest_kubernetes(terminal: Terminal, plugins: Path):
 def test_chart_testing(terminal: Terminal, prefix: Path):
     shutil.copytree(Path(__file__).with_name("chart"), terminal.folder / "chart")
     terminal.type(f"export PATH=$PATH:{prefix}/bin")
-    (recipe,) = examples("test-tools.md", "chart-testing")
+    (recipe,) = examples("kind.md", "chart-testing")
     output = follow(terminal, recipe, prefix / "bin/ct", {})
     assert "All charts installed successfully" in output and "is a Helm test" not in output
     output = terminal.type("! kubus run --simulated-nodes -- ct install --charts chart 2>&1", LIMIT_S)
@@ -127,7 +127,7 @@ def test_skaffold(terminal: Terminal):
         terminal.type("echo FROM kubus.local/toolbox >../base/Dockerfile")
         build = "kubus image build ../base kubus.local/base:latest --output ../base.tar"
         terminal.type(f"kubus run -- sh -ec 'kubectl get nodes; {build}' && docker load --input ../base.tar", LIMIT_S)
-        (recipe,) = examples("test-tools.md", "Skaffold")
+        (recipe,) = examples("kind.md", "Skaffold")
         output = follow(terminal, recipe, "skaffold", files)
     assert "Loading images into kind cluster nodes" in output and "Deployments stabilized" in output
 
@@ -136,11 +136,11 @@ def test_kuttl(terminal: Terminal):
     suite = "{apiVersion: kuttl.dev/v1beta1, kind: TestSuite, testDirs: [tests], startKIND: true, timeout: 120}"
     files = {"kuttl-test.yaml": f"---\n{suite}", "tests/web/00-pod.yaml": POD}
     files["tests/web/00-assert.yaml"] = f"---\n{RUNNING_POD}"
-    (recipe,) = examples("test-tools.md", "kuttl")
+    (recipe,) = examples("kind.md", "kuttl")
     assert "PASS: kuttl/harness/web" in follow(terminal, recipe, "kubectl-kuttl", files)
 
 
 def test_chainsaw(terminal: Terminal):
     files = {"chainsaw-test.yaml": CHAINSAW_TEST, "pod.yaml": POD, "running.yaml": f"---\n{RUNNING_POD}"}
-    (recipe,) = examples("test-tools.md", "Chainsaw")
+    (recipe,) = examples("kind.md", "Chainsaw")
     assert "Passed  tests 1" in follow(terminal, recipe, "chainsaw", files)

@@ -138,7 +138,7 @@ def test_an_invalid_server_is_refused(entry):
 
 
 def test_servers_are_refused_without_a_sandbox():
-    (example,) = examples("fault-exploration.md", "Run a server for Pods")
+    (example,) = examples("exploration.md", "Servers")
     scenario = build_scenario(PROJECT, **yaml.safe_load(example))
     with pytest.raises(ExplorationError, match="needs --install"):
         complete_scenario(scenario, OperatorSpec(["true"]), (), 0)

@@ -323,7 +323,7 @@ def test_inside_a_run_the_user_s_cluster_is_not_deleted(temporary: Path, monkeyp
 @pytest.mark.parametrize("image", ["kindest/node:v1.25.3", "kindest/node@sha256:0123"])
 def test_a_version_among_the_settings_replaces_an_unusable_image(image: str):
     assert "set kubernetes_version in the file that $KUBUS_KIND_SETTINGS" in kind(f"convert --image {image}", 1).output
-    (recipe,) = examples("test-tools.md", "Old Kubernetes versions")
+    (recipe,) = examples("kind.md", "Old Kubernetes versions")
     echo, _, convert = recipe.splitlines()
     Path("kubus.yaml").write_text(words_of(echo)[0])
     output = kind(" ".join([*words_of(convert)[1:-1], image]), env={"KUBUS_KIND_SETTINGS": "kubus.yaml"}).output

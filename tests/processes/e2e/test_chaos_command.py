@@ -24,7 +24,11 @@ pytestmark = [pytest.mark.processes, pytest.mark.chaos, pytest.mark.timeout(120)
 
 DURATION, SHORT = re.compile(r"(duration[ _s=]+)10"), r"\g<1>1"
 # containers/e2e/long_cluster_kinds.py runs the examples that need Redis.
-*_, WITH_PODS, DATASTORE, FAILPOINTS, PROBES, SCRIPT, SCENARIO = examples("chaos.md")
+(WITH_PODS,) = examples("chaos.md", "Check that Pods recover")
+DATASTORE, FAILPOINTS = examples("chaos.md", "Test the cluster")
+(PROBES,) = examples("chaos.md", "Probes")
+(SCRIPT,) = examples("chaos.md", "Run chaos tests from Python")
+(SCENARIO,) = examples("chaos.md", "Write your own scenario")
 WITH_PROBE, REPLAY = PROBES.splitlines()
 
 

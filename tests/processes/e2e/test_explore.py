@@ -51,7 +51,7 @@ def cluster():
 
 @pytest.mark.timeout(600)
 def test_the_command_finds_a_crash_between_two_writes(tmp_path):
-    scenario, command = examples("fault-exploration.md", "Write a scenario")
+    scenario, command = examples("exploration.md", "Scenarios")
     (tmp_path / "scenario.yaml").write_text(scenario)
     (tmp_path / "my_operator.py").write_text(BUGGY)
     words = words_of(command)
@@ -61,7 +61,7 @@ def test_the_command_finds_a_crash_between_two_writes(tmp_path):
     done = kubus(tmp_path, *words)
     assert done.returncode == 1, done.stdout + done.stderr
     assert "secrets default/password-*: 2 objects, expected 1" in done.stdout
-    guide = (ROOT / "docs/guides/fault-exploration.md").read_text().splitlines()
+    guide = (ROOT / "docs/reference/exploration.md").read_text().splitlines()
     headline, acceptance = (line for line in guide if line.startswith(("Bug 1: ", "  To accept it")))
     assert headline in done.stdout and acceptance in done.stdout, done.stdout
     replay = shlex.split(done.stdout.partition("Replay:\n")[2].splitlines()[0])
@@ -90,7 +90,7 @@ def test_invalid_input_is_refused(tmp_path, scenario, words, message):
 @pytest.mark.long
 @pytest.mark.timeout(600)
 def test_a_correct_operator_passes_in_pytest(cluster, tmp_path, monkeypatch):
-    (example,) = examples("fault-exploration.md", "In pytest")
+    (example,) = examples("exploration.md", "In pytest")
     (tmp_path / "example.py").write_text(example)
     (tmp_path / "my_operator.py").write_text(FIXED)
     monkeypatch.chdir(tmp_path)
@@ -193,7 +193,7 @@ def test_a_read_fails_once(cluster, client, verb, name, codes):
 
 
 def test_simulated_pods_give_the_scripted_responses(cluster, tmp_path):
-    (example,) = examples("fault-exploration.md", "Script the responses of Pods")
+    (example,) = examples("exploration.md", "Responses")
     scenario = build_scenario(tmp_path, **yaml.safe_load(example))
     cluster.clean()
     bed = testbed.Testbed(cluster, scenario, OperatorSpec([sys.executable]))

@@ -39,7 +39,7 @@ def cluster():
     made = Cluster(real=False, config=CONFIG)
     try:
         made.up()
-        run_examples(made, examples("history.md", "Object history"))
+        run_examples(made, examples("debugging.md", "Object history"))
         yield made
     finally:
         made.purge()
@@ -54,7 +54,7 @@ def run_examples(cluster: Cluster, texts: list[str]) -> list[str]:
 
 
 def test_revisions_of_a_deleted_deployment(cluster):
-    whole, limited, latest = run_examples(cluster, examples("history.md", "Show the revisions of an object"))
+    whole, limited, latest = run_examples(cluster, examples("debugging.md", "Show the revisions of an object"))
     assert "updated by kubernetes-admin (kubectl): patch scale" in whole
     assert "\n  -   replicas: 1\n  +   replicas: 2\n" in whole
     assert "system:kube-controller-manager (deployment controller): update status" in whole
@@ -63,7 +63,7 @@ def test_revisions_of_a_deleted_deployment(cluster):
 
 
 def test_json_and_python(cluster):
-    command, script = examples("history.md", "Use the history in scripts and tests")
+    command, script = examples("debugging.md", "Use the history in scripts and tests")
     document = json.loads(cluster.kubus(*shlex.split(command)[1:]).stdout)
     assert (document["revisions"][0]["event"], document["warnings"]) == ("created", [])
     assert cluster.run(sys.executable, "-c", script).stdout == "kubernetes-admin scaled from 1 to 2\n"
@@ -85,7 +85,7 @@ def test_trigger_names_the_change_that_a_controller_reacted_to(cluster):
 
 
 def test_secret_values_are_hidden_unless_requested(cluster):
-    _, hidden, shown = run_examples(cluster, examples("history.md", "Secrets"))
+    _, hidden, shown = run_examples(cluster, examples("debugging.md", "Secrets"))
     assert "password: (hidden value 1)" in hidden and "password: ZXhhbXBsZQ==" in shown
     files = list(cluster.data_dir.glob("actors/*/history/*"))
     assert files and not any(b"ZXhhbXBsZQ" in path.read_bytes() for path in files)

@@ -111,7 +111,7 @@ def test_envtest_serves_large_responses_and_runs_controllers(tmp_path):
 @pytest.mark.long
 @pytest.mark.timeout(600)
 def test_the_pytest_plugin_explores_an_operator(tmp_path):
-    (example,) = examples("fault-exploration.md", "In pytest")
+    (example,) = examples("exploration.md", "In pytest")
     (tmp_path / "test_example.py").write_text(example)
     (tmp_path / "my_operator.py").write_text(FIXED)
     command = [installed.bin_directory() / "python", "-m", "pytest", "--disable-plugin-autoload", "-p", "kubus"]

@@ -18,7 +18,7 @@ def test_one_trace_and_all_traces_are_sent(shared_cluster: Cluster, tmp_path):
         with receiving() as receiver:
             send_one, send_all = (
                 text.replace("http://localhost:4318", receiver.url).replace("deployment/web", "secret/exported")
-                for text in examples("tracing.md", "Exporting to OpenTelemetry")
+                for text in examples("debugging.md", "Exporting to OpenTelemetry")
             )
             cluster.kubectl("create", "secret", "generic", "exported", "--from-literal=password=hunter2")
             output = terminal.type(send_one)

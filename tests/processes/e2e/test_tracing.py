@@ -20,7 +20,7 @@ def run_example(cluster: Cluster, text: str) -> list[str]:
 
 def test_the_guide(shared_cluster: Cluster):
     cluster = shared_cluster
-    first, listing, stop = examples("tracing.md")[:3]  # test_trace_export.py runs the others
+    first, listing, stop = examples("debugging.md", "Tracing")
     refused = cluster.kubus("trace", "deployment/web", status=1)
     assert "tracing is off" in refused.stderr and "kubus trace --on" in refused.stderr
     assert cluster.kubus("trace", "service/kubernetes").stdout.startswith("Service default/kubernetes is working")

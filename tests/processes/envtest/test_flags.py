@@ -24,7 +24,7 @@ from tests.support.ports import own_ports
 pytestmark = pytest.mark.processes
 
 REQUIRED = ["--authorization-mode=RBAC", "--service-account-issuer=https://127.0.0.1:1/"]
-GUIDE = (pages.ROOT / "docs" / "guides" / "envtest.md").read_text()
+GUIDE = pages.site_text(pages.ROOT / "docs" / "guides" / "envtest.md")
 
 
 def translate(*words: str) -> tuple[options.Options, ClusterConfig]:

@@ -21,7 +21,8 @@ from tests.support.pages import ROOT, examples
 pytestmark = pytest.mark.processes
 
 GO_EXAMPLES = examples("testing-operators.md", "Test a Go operator")  # tests/processes/envtest/long_go.py runs them
-EXAMPLES = [text for text in examples("testing-operators.md") if text not in GO_EXAMPLES]
+INSTALLED = examples("testing-operators.md", "Start from your manifests")  # test_installed.py runs it
+EXAMPLES = [text for text in examples("testing-operators.md") if text not in GO_EXAMPLES + INSTALLED]
 FILES = dict(found.groups() for each in EXAMPLES if (found := re.fullmatch(r"# (\S+)\n(.*)", each, re.S)))
 TEST, FIND, REPLAY, FIX, EXPLORE, CHECK_RBAC = (each for each in EXAMPLES if not each.startswith("# "))
 FINDING, CONDUCT = re.findall(r"\n\n```\n(.*?)```", (ROOT / "docs/guides/testing-operators.md").read_text(), re.S)

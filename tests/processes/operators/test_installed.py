@@ -27,7 +27,7 @@ def explore(directory: Path, options: str, version: str = "buggy") -> tuple[str,
         f"#!/bin/sh\nPYTHONPATH='{PROJECT.with_name('planted')}' exec '{sys.executable}' '{PROJECT}/manager.py' \"$@\""
     )
     (directory / "manager").chmod(0o755)
-    (example,) = examples("fault-exploration.md", "Start from your manifests")
+    (example,) = examples("testing-operators.md", "Start from your manifests")
     command = installed.command("explore", "--json", "results.json", *options.split(), *words_of(example)[1:])
     environment = os.environ | {"PATH": installed.search_path()}
     done = subprocess.run(command, cwd=directory, env=environment, capture_output=True, text=True)

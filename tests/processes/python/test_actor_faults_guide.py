@@ -13,7 +13,7 @@ from tests.support.polling import eventually
 
 pytestmark = [pytest.mark.processes, pytest.mark.timeout(300)]
 
-CONFIG, *BLOCKS = examples("actor-faults.md")
+CONFIG, *BLOCKS = examples("chaos.md", "Faults of actors")
 SOURCE = "\n".join(BLOCKS)
 
 

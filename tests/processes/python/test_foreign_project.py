@@ -76,7 +76,7 @@ def blocks() -> dict[str, str]:
     """Return the files in the two guides. `test_typed_examples.py` and `test_run.py` run their shell commands."""
     others = chapter_examples("python.md", "Custom actors") + examples("pytest.md")
     files = [found.groups() for each in others if (found := FILE.fullmatch(each))]
-    assert len(files) == len(others) - 2, "an example does not say which file it is"
+    assert len(files) == len(others) - 1, "an example does not say which file it is"
     return dict(files)
 
 
