@@ -3,6 +3,10 @@
 Before the controller changes a Lease, it pings the candidates, which answer by renewing. A candidate that does not
 answer is left out until it renews. A Lease that is still valid is never taken from its holder: the controller only
 sets `preferredHolder`, upon which the holder stops renewing. All state is in the objects.
+
+The lowest emulation version wins, then the lowest binary version, and then the oldest candidate. The candidates with
+the highest binary version choose the strategy. If they disagree, one gets a Warning Event and none is elected. For a
+strategy other than `OldestEmulationVersion`, the user's own controller must set the holder.
 """
 
 from collections.abc import Iterable, Sequence

@@ -491,8 +491,8 @@ class ClusterConfig(msgspec.Struct, forbid_unknown_fields=True, frozen=True):
     # Further Ingress classes that the built-in controller serves, such as `nginx`. A class is not served if another
     # controller has an IngressClass of that name.
     ingress_classes: list[str] | msgspec.UnsetType = msgspec.UNSET
-    # The [Kubernetes version](../guides/versions.md), such as "1.33". If not set, an existing cluster keeps its
-    # version, and a new cluster gets Kubus' default version.
+    # The [Kubernetes version](../guides/clusters.md#kubernetes-versions), such as "1.33". If not set, an existing
+    # cluster keeps its version, and a new cluster gets Kubus' default version.
     kubernetes_version: str | float | msgspec.UnsetType = msgspec.UNSET
     # Values of [feature gates](feature-gates.md), by name.
     feature_gates: dict[str, bool] | msgspec.UnsetType = msgspec.UNSET

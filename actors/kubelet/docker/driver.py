@@ -5,6 +5,12 @@ sandbox is ready when its pause container runs and its IP addresses are recorded
 whose creation was interrupted.
 
 Docker writes and rotates the logs in its own directory. The standard log path of a container is a symbolic link.
+
+Logs therefore do not count as ephemeral storage, and `docker system prune` removes those of exited containers. Docker
+replaces invalid UTF-8, buffers about 1 MB of output, and discards whatever it has not logged within 10 s after the
+container exits.
+
+If a container's shim dies while Docker's containerd is down, the container appears to run until Docker restarts.
 """
 
 import asyncio

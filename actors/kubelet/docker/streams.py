@@ -2,6 +2,8 @@
 
 Docker upgrades the HTTP connection to a byte stream. Without a terminal, the output is a sequence of frames, each with
 a header that gives its stream and length. The Engine API cannot kill an exec process, so the kubelet signals its PID.
+
+Unlike with containerd, exec processes survive a crash of the kubelet.
 """
 
 import asyncio

@@ -1,4 +1,4 @@
-"""What a cluster of containers cannot do, and what to do instead. docs/reference/cluster-kinds.md has the same list."""
+"""What a cluster of containers cannot do, and what to do instead. docs/guides/clusters.md has the same list."""
 
 import click
 from click.core import ParameterSource

@@ -2,6 +2,8 @@
 
 A new node is recorded (`kubus.api.machine.added_nodes`) before it starts, and a removed node is stopped before its
 record is deleted. If the supervisor dies in between, the next one starts the recorded nodes and the client retries.
+
+If a machine's last node is removed, its images stay in DATA/nodes for the next node that is added.
 """
 
 import asyncio

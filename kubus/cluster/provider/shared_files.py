@@ -8,6 +8,9 @@ stored in one of the two, and is never moved while a process can write to it:
   slot. The Pod waits while a file is open for writing. What a copy cannot replace, such as a socket or a tree with
   mounts, is *lent* instead, as a mount on a placeholder, until the container stops.
 - A directory that both have is shared entry by entry. A file that both have, such as /etc/hosts, stays separate.
+
+During an adoption the path is read-only. Processes that work in it are paused, and must enter the directory again
+afterwards.
 """
 
 import os

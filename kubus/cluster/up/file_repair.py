@@ -2,6 +2,8 @@
 
 This covers the files that are written at a start and needed from then on. The others are created when they are used.
 A record comes back from a copy in memory. A socket, or a directory whose content is lost, needs a restart of its owner.
+
+If a node's `docker/` is lost, a later purge does not remove the images that the node had added to Docker.
 """
 
 import asyncio

@@ -1,6 +1,8 @@
 """Chooses the Kubernetes version with which a cluster starts.
 
 A saved config names its version unless that is `UNRECORDED_VERSION`, so that releases without the key can read it.
+
+A snapshot from an etcd client records no version, so it is restored with the config's version or the default.
 """
 
 from pathlib import Path

@@ -1,4 +1,8 @@
-"""Applies the manifest files listed under `manifests` in the cluster config, each time the cluster starts."""
+"""Applies the manifest files listed under `manifests` in the cluster config, each time the cluster starts.
+
+If the cluster does not become ready while `kubus up` waits, the supervisor applies them once the API is ready, and logs
+the result.
+"""
 
 import asyncio
 from collections.abc import Sequence

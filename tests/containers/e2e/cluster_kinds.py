@@ -14,6 +14,7 @@ class Limit(NamedTuple):
 
 
 def limits_of(kind: str) -> list[Limit]:
-    lines = (ROOT / "docs/reference/cluster-kinds.md").read_text().splitlines()
+    section = (ROOT / "docs/guides/clusters.md").read_text().split("\n## Kinds of cluster\n")[1]
+    lines = section.partition("\n## ")[0].splitlines()
     rows = [line.split("|")[2:5] for line in lines if line.startswith("|")]
     return [Limit(commands_in(refused), commands_in(other)) for refused, kinds, other in rows if kind in kinds.lower()]

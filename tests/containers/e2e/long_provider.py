@@ -156,8 +156,8 @@ def first_line_with(process: subprocess.Popen[str], text: str) -> str:
 
 def test_a_default_cluster_serves_the_host_and_survives_restarts(laptop: Laptop):
     (start,), (stop,) = (
-        examples("docker-provider.md", "Start a cluster"),
-        examples("docker-provider.md", "Stop and delete a cluster"),
+        examples("docker.md", "Start a cluster"),
+        examples("docker.md", "Stop and delete a cluster"),
     )
     assert "w1     Ready" in laptop.type(start.replace("--provider docker ", ""))  # the default on macOS
     assert "Running" in laptop.type("kubus list")
@@ -247,7 +247,7 @@ def test_a_snapshot_restores_the_volumes_and_images_of_all_containers(laptop: La
         laptop.type(f"kubectl wait --for=condition=Ready pod/{node} --timeout=2m")
         laptop.type(f"kubectl exec {node} -- sh -c 'echo {node} >/data/owner'")
 
-    (example,) = examples("docker-provider.md", "Snapshots")
+    (example,) = examples("docker.md", "Snapshots")
     save, down, restore, _ = example.splitlines()
     purge = "kubus down --purge --yes"
     laptop.type("kubus up --provider docker --detach; kubus kubeconfig -o kubeconfig")
@@ -471,7 +471,7 @@ def test_up_and_purge_can_be_killed_at_any_point_and_repeated(laptop: Laptop):
 
 
 def test_kind_gets_its_containers_and_leaves_the_real_kind_alone(laptop: Laptop):
-    (example,) = examples("docker-provider.md", "kind")
+    (example,) = examples("docker.md", "kind")
     laptop.type(f"{REAL_KIND_CONTEXT.format('real')}; {REAL_KIND_CONTEXT.format('kind')}")  # the second is stale
     assert "already exist" in laptop.type("kubus kind create cluster --name real", status=1)
     assert "Keeping the entries" in laptop.type("kubus kind delete cluster --name real")
@@ -490,7 +490,7 @@ def test_kind_gets_its_containers_and_leaves_the_real_kind_alone(laptop: Laptop)
     assert "files:1" in laptop.type("docker exec kind-control-plane ctr --namespace k8s.io images list")
     laptop.type(f"{HELLO}; kubectl wait --for=condition=Ready pod/hello --timeout=2m")
 
-    laptop.type(examples("docker-provider.md", "A node's files")[0])
+    laptop.type(examples("docker.md", "A node's files")[0])
     laptop.type("kubus kind export logs exported; kubus down --name kind-kind; kubus kind export logs exported")
     node = laptop.home / "exported/kind-control-plane"
     assert all(path.stat().st_size for path in (node / "kubelet.log", node / "supervisor.log"))
@@ -553,7 +553,7 @@ def test_the_control_plane_example_runs_in_containers(laptop: Laptop):
 
 
 def test_a_pytest_suite_runs_in_containers(laptop: Laptop):
-    (command,) = examples("docker-provider.md", "Python and pytest")
+    (command,) = examples("docker.md", "Python and pytest")
     laptop.type("mkdir suite; cp -r site suite")  # in the home directory, pytest would also collect Kubus' source
     laptop.write("suite/test_site.py", SUITE)
     output = laptop.type(f"cd suite; {command} --disable-plugin-autoload -p kubus -W error")
@@ -561,7 +561,7 @@ def test_a_pytest_suite_runs_in_containers(laptop: Laptop):
 
 
 def test_an_exported_image_starts_a_cluster_without_a_build(laptop: Laptop):
-    (example,) = examples("docker-provider.md", "The node image")
+    (example,) = examples("docker.md", "The node image")
     export, load, up = example.splitlines()
     assert "`kubus node image" in laptop.type(f"kubus up --provider docker --node-image {BASE_IMAGE}", status=1)
     image = laptop.type(f'{export}; docker rmi --no-prune "$image"; {load}; rm node.tar; echo $image').split()[-1]

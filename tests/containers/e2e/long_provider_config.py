@@ -40,7 +40,7 @@ def site(desktop: Laptop) -> Iterator[Path]:
 
 def write_config(laptop: Laptop, site: Path) -> str:
     """Write the guide's config, and return the command that applies it."""
-    config, command = examples("docker-provider.md", "Change the config")
+    config, command = examples("docker.md", "Change the config")
     laptop.write("cluster.yaml", config.replace("/srv/site", json.dumps(str(site))))
     return command
 

@@ -132,7 +132,7 @@ def test_the_build_and_the_nodes_use_the_proxy_the_ca_and_the_mtu(laptop: Laptop
     name = laptop.type("docker ps --format {{.Names}}").split()[0]  # only Docker's name server knows it
     assert "Name:" in laptop.type(f"kubectl exec a -- nslookup -type=a {name}.")
 
-    (example,) = examples("docker-provider.md", "Proxies and private CAs")
+    (example,) = examples("docker.md", "Proxies and private CAs")
     assert "w1: restarting" in laptop.type(example.replace("proxy.example.com", "192.0.2.1"))
     assert "restarting" not in laptop.type(f"{BEHIND_PROXY}; kubus up --detach")
     assert laptop.type("kubectl get pod a -o jsonpath={..restartCount}") == "0"

@@ -1,4 +1,4 @@
-"""Checks of the cluster in node-settings.md, for root and for an ordinary user."""
+"""Checks of the last config in nodes.md, for root and for an ordinary user."""
 
 import json
 import re
@@ -38,7 +38,7 @@ SCHEDULER = "-n kube-system pod/kube-scheduler-main"
 
 def start(terminal: Terminal) -> str:
     """Start the cluster and its Pod, and return the output of `kubus up`."""
-    run, (config,) = terminal.type, examples("node-settings.md")
+    run, (config,) = terminal.type, examples("nodes.md", "Settings of kind and kubeadm")
     run("mkdir -p site/public precious && echo hello >site/public/index.html && touch precious/file")
     run(f"cat >cluster.yaml <<END\n{config.replace('/srv', '$PWD')}\nEND")
     output = run("kubus up --config cluster.yaml --detach")

@@ -12,7 +12,7 @@ pytestmark = [pytest.mark.long, pytest.mark.processes]
 
 # The sections run in this order on one cluster, because some use the objects of earlier ones.
 ON_SIMULATED_NODES = [
-    ("data-directory.md", "Find a file"),
+    ("clusters.md", "The data directory"),
     ("clusters.md", "What a purge deletes"),
     ("debugging.md", "API server metrics"),
     ("debugging.md", "API server health checks"),

@@ -71,7 +71,7 @@ def test_two_versions_run_side_by_side(start_cluster):
 
 
 def test_beta_claim_is_allocated_and_survives_an_upgrade(start_cluster):
-    (config,) = pages.examples("versions.md", "Feature gates and beta APIs")
+    (config,) = pages.examples("clusters.md", "Feature gates and beta APIs")
     cluster = start_cluster(config)
     default, root = spaces_of(cluster)
     pool, device = {"name": "w1", "resourceSliceCount": 1}, {"name": "gpu", "basic": {"attributes": {"a": {"int": 1}}}}

@@ -1,4 +1,7 @@
-"""The ConfigMap kube-public/cluster-info and the role that lets anonymous clients read it, as kubeadm creates them."""
+"""The ConfigMap kube-public/cluster-info and the role that lets anonymous clients read it, as kubeadm creates them.
+
+With `apiserver.authentication`, anonymous clients can read it only if that setting allows them its path.
+"""
 
 import base64
 

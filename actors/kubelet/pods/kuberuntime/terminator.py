@@ -5,6 +5,10 @@ regular containers have exited, and get at least `MIN_GRACE_S`. A shortened grac
 `--grace-period=1`) takes effect immediately.
 
 Runtime failures raise `ContainerRuntimeError`. All operations are idempotent, so the Pod worker retries.
+
+As in Kubernetes, the grace period is the Pod's, with these exceptions. A failed probe uses its own if it has one,
+unless the container will not restart and no other container runs. A deletion uses the request's, but at least 1 s. A
+`RestartAllContainers` rule has none.
 """
 
 import asyncio

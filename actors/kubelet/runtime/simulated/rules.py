@@ -14,6 +14,9 @@ Where the node cannot know something and no annotation states it, it assumes wha
 Every image exists, except those from a registry in the reserved `invalid` domain (RFC 2606), such as `a.invalid/b:1`.
 By default, init containers and those of Jobs and Helm hooks succeed almost immediately. Others run until stopped.
 The result of a Helm test is never assumed: without an exit code, its containers fail to start.
+
+The containers of a Helm hook exit only if its `restartPolicy` is `Never` or `OnFailure`. If `kubectl run` waits for a
+Pod and tries to attach to it, that attempt ends the Pod.
 """
 
 import functools
