@@ -1,4 +1,9 @@
-"""Excuses: the differences that do not count against an operator. Each names a step and a field, and is reported."""
+"""Excuses: the differences that do not count against an operator. Each names a step and a field, and is reported.
+
+A field is excused if it varies between fault-free runs, or has the value that a timer of the operator sets. So is a
+claim that was never created because the fault hid a step, and an object without data that a built-in controller has
+replaced after a `stale-restart`. A generated change that the operator does not finish gets no faults.
+"""
 
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass

@@ -2,6 +2,21 @@
 
 A write is identified by its step, verb and object, and by how often the same write occurred before in that step. The
 order of the operator's concurrent writes therefore does not matter.
+
+The weights of the types come from a complete exploration of the twelve operators in tests/processes/operators/planted/,
+which have one bug each. Those of `update`, `edited` and `deleted` are estimates.
+
+    type             tried  bugs
+    kill             42     4
+    500              42     4
+    missed-events    24     3
+    stale-restart    29     2
+    409              6      1
+    stale-cache      25     1
+    429              42     5, of which 500 also reveals 4
+    lost-response    42     4, of which kill also reveals 3
+    read-error       28     1
+    down             32     1
 """
 
 import re
@@ -42,7 +57,7 @@ _WRITE_OUTCOMES = {
 CREATION_STEP, CHANGE_STEP, REVERSAL_STEP = 1, 2, 3  # in the scenario of a changed field
 DELETION_STEP, RECREATION_STEP = 2, 3  # in the main scenario with generated steps
 # The shares of the time, by default 1. They follow the bugs that a fault of each type reveals in the planted operators.
-# `kill`, `stale-restart` and `edited` get more, for the findings in real projects. See docs/reference/exploration.md.
+# `kill`, `stale-restart` and `edited` get more, for the findings in real projects.
 TYPE_WEIGHTS = {"kill": 8, "500": 4, "409": 4, "missed-events": 4, "stale-restart": 4, "stale-cache": 2, "edited": 2}
 AFTER_WRITE = ":after-write"
 MAX_HEARTBEAT_WRITES = 3  # in each step; faults in the later repeats of a heartbeat show nothing new

@@ -8,6 +8,11 @@ This process stops when the command stops. Under a shell, it also ends by the si
 
 Without a terminal, the TREE_SIGNALS are forwarded to the command's descendants too. Scripts and CI runners rely on that
 to cancel a whole suite.
+
+Some differences from the command remain. A SIGSTOP that is sent only to this process does not stop the command, and a
+stopped run continues only if this process or its group gets SIGCONT. A SIGKILL also kills the command and its
+descendants in the group. SIGPIPE and SIGXFSZ have their default action in the command, even if the caller ignores them.
+On macOS with a terminal, the TERMINAL_SIGNALS are never forwarded.
 """
 
 import contextlib

@@ -1,4 +1,10 @@
-"""Adapts an operator's manifests to a cluster in which neither its image nor cert-manager runs. All of it is pure."""
+"""Adapts an operator's manifests to a cluster in which neither its image nor cert-manager runs. All of it is pure.
+
+Each Certificate gets its Secret from the cluster's CA, and objects with cert-manager's annotations get the CA bundle.
+If a webhook has neither a bundle nor a Certificate, each Secret that the Pod requires but the manifests lack gets a
+certificate. An object without a namespace goes into that of the Deployment, or else into that of a role binding of its
+ServiceAccount.
+"""
 
 import base64
 import copy

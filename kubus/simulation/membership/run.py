@@ -1,4 +1,14 @@
-"""Runs one seed in membership mode, with faults that end or, in liveness mode, with permanent ones."""
+"""Runs one seed in membership mode, with faults that end or, in liveness mode, with permanent ones.
+
+Besides the ordinary invariants, a seed demands these:
+
+    answer-is-true           a command that succeeds is committed, and one that is refused has no effect
+    change-is-requested      the members change only on request, and a promotion brings back no removed member
+    change-keeps-quorum      after a change, the members that had not failed before it can form a quorum
+    safe-removal-succeeds    an undisturbed removal succeeds if a healthy majority remains
+    refusal-changes-nothing  an undisturbed removal that is refused for the quorum's sake leaves the leader in office
+    liveness                 after the last fault, each member votes and has every write, and members can be added
+"""
 
 import asyncio
 import contextlib

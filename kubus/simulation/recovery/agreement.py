@@ -1,4 +1,12 @@
-"""Compares the datastore with what API servers, kubelets and clients believe."""
+"""Compares the datastore with what API servers, kubelets and clients believe. The invariants are:
+
+    revision-is-new    every revision that a client has seen is compacted, except after rollback and new-cluster
+    cache-agrees       API servers have the stored objects; informer-agrees and watcher-agrees say so of clients
+    status-agrees      a Pod is Running exactly if its container runs
+    pod-keeps-running  a restored Pod is not restarted
+
+Each must hold within the time limit after a disaster.
+"""
 
 import asyncio
 import contextlib
