@@ -58,3 +58,10 @@ def test_the_index_lists_every_page():
 
 def test_the_changelog_has_every_release():
     assert {*releases.COMMITS, VERSION} <= set(HEADING.findall((ROOT / "CHANGELOG.md").read_text()))
+
+
+def test_only_the_changelog_and_the_upgrade_guide_name_an_earlier_release():
+    """The benchmarks name a release of KWOK that has the same number as one of Kubus."""
+    earlier = "|".join(re.escape(release) for release in releases.COMMITS if release != VERSION)
+    named = re.compile(rf"(?<![\w.])(?<!KWOK \()(?:{earlier})(?!\.?\d)")
+    assert {page.name for page in PAGES if named.search(site_text(page))} - {"upgrades.md"} == {"CHANGELOG.md"}
