@@ -86,7 +86,30 @@ tested:
   - actors/controller_manager/volumes/test_attach_detach.py::test_pending_attachment_is_deleted_when_the_driver_says_that_it_needs_none
   CSI drivers:
   - simulated/limitations/test_component_limitations.py::test_kubelet_cannot_request_volume_statistics_from_a_driver
+  Settings:
+  - kubus/api/test_features.py::test_unsupported_setting_is_refused_by_name
+  Encryption at rest:
+  - simulated/limitations/test_component_limitations.py::test_kms_v1_is_rejected
+  containerd 1.x:
+  - actors/kubelet/containerd/oci/test_cdi.py::test_devices_with_hooks_are_rejected
+  - actors/kubelet/pods/config/test_static_real.py::test_pod_gets_a_user_namespace_if_the_runtime_supports_it
+  Static Pods:
+  - simulated/limitations/test_component_limitations.py::test_setting_is_rejected
+  Unresponsive nodes:
+  - simulated/limitations/test_cluster_limitations.py::test_node_is_not_ready_before_kubernetes_grace_period_ends
+  IP families:
+  - simulated/limitations/test_component_limitations.py::test_setting_is_rejected
+  Default StorageClass:
+  - actors/controller_manager/volumes/test_local_volumes.py::test_a_claim_binds_without_a_pod_and_is_placed_with_the_first_one
+  ReadWriteMany:
+  - simulated/limitations/test_cluster_limitations.py::test_shared_volume_is_a_directory_with_node_affinity
+  Block devices:
+  - actors/kubelet/volumes/test_block_devices.py::test_data_without_a_signature_is_left_alone
+  - actors/kubelet/volumes/test_block_devices.py::test_claim_keeps_its_capacity_if_the_file_system_does_not_grow
 untested:
+  User certificates: There is no interface for revocation that a test could call.
+  Upgrades: It limits a promise. The release gate tests what is promised.
+  Datastore recovery: Such a machine looks like one that was off, so there is no result to assert.
   Beta APIs: The additional field changes no result.
   Node processes: Kubernetes' own test of mount propagation shows it.
   Events that depend on timing: They differ between two runs of Kubernetes too.
@@ -115,8 +138,6 @@ elsewhere:
   Add-ons:
   - simulated/limitations/test_cluster_limitations.py::test_gateway_api_is_not_served
   - actors/controller_manager/test_ingress.py::test_annotations_that_are_not_applied_get_a_warning
-  Settings:
-  - kubus/api/test_features.py::test_unsupported_setting_is_refused_by_name
   API Priority and Fairness:
   - actors/apiserver/flowcontrol/test_fairness.py::test_a_level_borrows_what_others_lend_and_no_more
   Admission plugins:
@@ -135,38 +156,20 @@ elsewhere:
   - simulated/limitations/test_cluster_limitations.py::test_etcd_metrics_are_absent
   Certificate authorities:
   - kubus/cluster/test_machine_bundle.py::test_control_plane_bundle_has_the_ca_keys
-  Encryption at rest:
-  - simulated/limitations/test_component_limitations.py::test_kms_v1_is_rejected
   Docker:
   - actors/kubelet/docker/test_docker.py::test_a_rootless_daemon_or_one_with_other_files_is_unsupported
   - actors/kubelet/docker/test_docker.py::test_settings_that_docker_does_not_support_are_rejected
-  containerd 1.x:
-  - actors/kubelet/containerd/oci/test_cdi.py::test_devices_with_hooks_are_rejected
-  - actors/kubelet/pods/config/test_static_real.py::test_pod_gets_a_user_namespace_if_the_runtime_supports_it
-  Static Pods:
-  - simulated/limitations/test_component_limitations.py::test_setting_is_rejected
   Static volumes:
   - actors/kubelet/volumes/test_static_data.py::test_a_pod_waits_only_for_data_that_its_node_should_have
-  Unresponsive nodes:
-  - simulated/limitations/test_cluster_limitations.py::test_node_is_not_ready_before_kubernetes_grace_period_ends
   Node pools:
   - actors/controller_manager/nodes/test_node_pools.py::test_no_replacement_without_ready_majority
   Image builds:
   - actors/kubelet/containerd/images/test_build_settings.py::test_unsupported_setting_is_rejected
-  IP families:
-  - simulated/limitations/test_component_limitations.py::test_setting_is_rejected
   Network ranges:
   - kubus/cluster/test_changes.py::test_changing_cidrs_in_use_is_rejected
   NetworkPolicies:
   - actors/proxy/test_policies.py::test_pods_without_their_own_ip_are_ignored
   - actors/proxy/test_real_policies.py::test_default_deny_allows_only_node_traffic_and_replies
-  Default StorageClass:
-  - actors/controller_manager/volumes/test_local_volumes.py::test_a_claim_binds_without_a_pod_and_is_placed_with_the_first_one
-  ReadWriteMany:
-  - simulated/limitations/test_cluster_limitations.py::test_shared_volume_is_a_directory_with_node_affinity
-  Block devices:
-  - actors/kubelet/volumes/test_block_devices.py::test_data_without_a_signature_is_left_alone
-  - actors/kubelet/volumes/test_block_devices.py::test_claim_keeps_its_capacity_if_the_file_system_does_not_grow
   Snapshots:
   - kubus/cluster/backup/test_snapshot_commands.py::test_without_flags_both_commands_list_what_is_left_out
   Volume backups:
