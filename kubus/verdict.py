@@ -20,7 +20,7 @@ MAX_OUTPUT_LINES, MAX_OUTPUT_LENGTH = 20, 4000  # enough for a traceback; the en
 
 
 class Outcome(StrEnum):
-    """Whether a test has passed, has failed or is inconclusive."""
+    """The outcome of a test: `PASSED`, `FAILED` or `INCONCLUSIVE`."""
 
     PASSED = "passed"
     FAILED = "failed"

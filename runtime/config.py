@@ -26,7 +26,7 @@ Completer = Callable[[Any], Any]  # returns a file's content, or a copy with the
 
 
 class ConfigError(KubusError):
-    """A config file is unreadable or invalid. The message can be shown to the user as it is."""
+    """A config file is unreadable or invalid. The message is for the user, and `place` is the path of the wrong key."""
 
     place: KeyPath = ()  # the key path of the invalid setting, if there is one
 

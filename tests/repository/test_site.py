@@ -100,7 +100,7 @@ def test_a_search_finds_the_guide_among_the_first_three(phone: Page):
     guides = {
         "pytest": "pytest",
         "partition": "chaos",
-        "private registry": "registries",
+        "private registry": "images",
         "port-forward": "networking",
         "flaky": "debugging",
     }
