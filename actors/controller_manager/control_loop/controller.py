@@ -12,6 +12,7 @@ existing objects belongs in a call of `decide`.
 """
 
 import asyncio
+import math
 import random
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field, replace
@@ -55,6 +56,9 @@ DEFAULT_WORKER_COUNT = 8
 MAX_RECONCILE_TIME_FRACTION = 0.1
 THROTTLE_THRESHOLD_S = 0.002
 MAX_THROTTLE_DELAY_S = 1.0
+# A key that awaits only a few changes, as in a rolling update, has little to coalesce, and each delay holds up the next
+# step. It pauses for the length of one decision per this many changes, and for at least one.
+CHANGES_PER_PAUSE = 4
 
 # A batch with more writes than this occupies a worker for a long time. At most half of the workers send such batches,
 # so that a small workload does not wait until all large ones have scaled.
@@ -167,6 +171,10 @@ class Controller:
         if key in self.slow_keys:
             return await self.slow_keys.run_in_thread(key, partial(function, *args, **kwargs))
         return function(*args, **kwargs)
+
+    def awaited_changes(self, key: str) -> float:
+        """Return about how many objects must change before this key's next step. A low number shortens its throttle."""
+        return math.inf
 
     def is_addon_work(self, key: str) -> bool:
         """Return whether Kubernetes leaves this key's writes to an add-on, so that the controller's role lacks them."""
@@ -345,8 +353,8 @@ class Controller:
         self.context.metrics.record_reconcile(self.name, outcome.retry, elapsed_s)
         if not self.throttles_slow_keys:
             return 0.0
-        others = len(self._throttled)
-        delay_s = throttle_delay_s(decided_s, others, self.throttle_threshold_s, self.reconcile_time_fraction)
+        fraction = max(self.reconcile_time_fraction, 1 / max(1, self.awaited_changes(key) / CHANGES_PER_PAUSE))
+        delay_s = throttle_delay_s(decided_s, len(self._throttled), self.throttle_threshold_s, fraction)
         return max(delay_s - (elapsed_s - decided_s), 0.0)  # the time spent on writes counts as part of the delay
 
     def _executor_for(self, key: str) -> ActionExecutor:

@@ -92,6 +92,13 @@ def dependents[ObjectT: ReadOnlyObject](informer: Informer[ObjectT], owner: Read
     return _sorted_by_name(informer.by_index(BY_CONTROLLER, owner["metadata"]["uid"]))
 
 
+def count_unsettled[ObjectT: ReadOnlyObject](
+    informer: Informer[ObjectT], owner: ReadOnlyObject, wanted: int, ready: int
+) -> int:
+    """Return how many of the owner's dependents have yet to be created, become ready or go away."""
+    return max(wanted, informer.count_by_index(BY_CONTROLLER, owner["metadata"]["uid"])) - min(wanted, ready)
+
+
 def owned_and_orphaned[ObjectT: ReadOnlyObject](informer: Informer[ObjectT], owner: ReadOnlyObject) -> list[ObjectT]:
     """Return the objects that `owner` controls, followed by the orphans in its namespace."""
     orphans = informer.by_index(BY_CONTROLLER, _orphan_index_value(namespace_of(owner)))

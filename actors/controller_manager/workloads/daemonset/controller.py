@@ -7,6 +7,7 @@ from kubus.actors.controller_manager.control_loop.actions import Action, Failure
 from kubus.actors.controller_manager.control_loop.controller import Controller
 from kubus.actors.controller_manager.control_loop.relations import (
     OwnerResolver,
+    count_unsettled,
     index_by_controller,
     index_by_namespace,
     namespace_of,
@@ -74,6 +75,12 @@ class DaemonSetController(Controller):
             self.slow_keys.add(key)
         decided = await self.decide(key, reconcile, found, observed, self.clock.wall())
         return pods.actions + revisions.actions + decided
+
+    def awaited_changes(self, key: str) -> float:
+        if (found := self.sets.get(key)) is None:
+            return 0
+        status = found.get("status") or {}
+        return count_unsettled(self.pods, found, status.get("desiredNumberScheduled", 0), status.get("numberReady", 0))
 
     def _failed_pod_backoff_lookup(self, key: str) -> Callable[[str], float]:
         """Return a function that gives the seconds to wait before replacing a DaemonSet's failed Pod on a Node."""

@@ -8,6 +8,7 @@ from kubus.actors.controller_manager.control_loop.controller import Controller
 from kubus.actors.controller_manager.control_loop.relations import (
     BY_CONTROLLER,
     OwnerResolver,
+    count_unsettled,
     dependents,
     index_by_controller,
     index_by_namespace,
@@ -71,6 +72,13 @@ class _ReplicaController[OwnerT: "ReplicaOwner"](Controller):
             key, reconcile, self.resource, owner, claimed.owned, related, failure, self.clock.wall()
         )
         return claimed.actions + actions
+
+    def awaited_changes(self, key: str) -> float:
+        if (owner := self.owners.get(key)) is None:
+            return 0
+        return count_unsettled(
+            self.pods, owner, replicas_of(owner), (owner.get("status") or {}).get("readyReplicas") or 0
+        )
 
     def selector_of(self, owner: OwnerT) -> Selector:
         raise NotImplementedError

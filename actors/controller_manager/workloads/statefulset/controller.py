@@ -7,6 +7,7 @@ from kubus.actors.controller_manager.control_loop.actions import Action, Failure
 from kubus.actors.controller_manager.control_loop.controller import Controller
 from kubus.actors.controller_manager.control_loop.relations import (
     OwnerResolver,
+    count_unsettled,
     index_by_controller,
     index_by_namespace,
     namespace_of,
@@ -19,8 +20,14 @@ from kubus.actors.controller_manager.objects.pods import fields_affecting_owner
 from kubus.actors.controller_manager.workloads.history import CONTROLLER_REVISIONS, next_revision, revision_name
 from kubus.actors.controller_manager.workloads.statefulset.claims import CLAIMS
 from kubus.actors.controller_manager.workloads.statefulset.identity import ordinal_of
-from kubus.actors.controller_manager.workloads.statefulset.reconcile import STATEFUL_SETS, ObservedState, reconcile
+from kubus.actors.controller_manager.workloads.statefulset.reconcile import (
+    PARALLEL,
+    STATEFUL_SETS,
+    ObservedState,
+    reconcile,
+)
 from kubus.api.meta import is_terminating
+from kubus.api.objects.rollout import replicas_of
 from kubus.runtime.objects import ResourceName
 
 if TYPE_CHECKING:
@@ -71,6 +78,14 @@ class StatefulSetController(Controller):
 
         observed = ObservedState(pods.owned, revisions.owned, update_revision, claim_of)
         return pods.actions + revisions.actions + await self.decide(key, reconcile, found, observed, self.clock.wall())
+
+    def awaited_changes(self, key: str) -> float:
+        found = self.sets.get(key)
+        if found is None or found["spec"].get("podManagementPolicy") != PARALLEL:
+            return 1
+        return count_unsettled(
+            self.pods, found, replicas_of(found), (found.get("status") or {}).get("readyReplicas") or 0
+        )
 
     def _keys_affected_by_pod(self, key: str, old: Pod | None, new: Pod | None) -> Iterable[str]:
         if not self._pod_owner_resolver.may_affect_owners(old, new):

@@ -2,6 +2,8 @@
 
 import asyncio
 
+import pytest
+
 from kubus.actors.controller_manager.control_loop.controller import (
     MAX_RECONCILE_TIME_FRACTION,
     MAX_THROTTLE_DELAY_S,
@@ -9,6 +11,10 @@ from kubus.actors.controller_manager.control_loop.controller import (
     Controller,
     throttle_delay_s,
 )
+from kubus.actors.controller_manager.workloads.replicaset.controller import ReplicaSetController
+from kubus.actors.controller_manager.workloads.statefulset.controller import StatefulSetController
+from kubus.runtime import environment
+from tests.actors.controller_manager.objects import plain, replica_set, stateful_set
 from tests.actors.controller_manager.simulation import Simulation
 
 
@@ -25,6 +31,34 @@ def test_throttling_limits_cpu_share_for_any_number_of_keys() -> None:
 
 def test_throttle_delay_is_capped() -> None:
     assert throttle_delay_s(3.0, others=50) == MAX_THROTTLE_DELAY_S
+
+
+@pytest.mark.parametrize(
+    ("controller", "resource", "owner", "pause_s"),
+    [
+        (ReplicaSetController, "replicasets.apps", replica_set("db", 3), 0.003),
+        (ReplicaSetController, "replicasets.apps", replica_set("db", 20), 0.015),
+        (ReplicaSetController, "replicasets.apps", replica_set("db", 1000), 0.1),
+        (StatefulSetController, "statefulsets.apps", stateful_set(1000), 0.003),
+        (StatefulSetController, "statefulsets.apps", stateful_set(1000, podManagementPolicy="Parallel"), 0.03),
+    ],
+)
+def test_a_key_pauses_longer_while_it_awaits_more_pods(monkeypatch, controller, resource, owner, pause_s) -> None:
+    simulation = Simulation(1, [controller])
+
+    async def decide_for_3_ms(key: str, failure: object) -> list:
+        simulation.clock.advance(0.003)
+        return []
+
+    async def main() -> float:
+        simulation.world.put(resource, plain(owner))
+        await simulation.begin()
+        (running,) = simulation.controllers
+        monkeypatch.setattr(running, "compute_actions", decide_for_3_ms)
+        monkeypatch.setattr(environment, "cpu_time", simulation.clock.monotonic)
+        return await running._reconcile("default/db")
+
+    assert asyncio.run(main()) == pytest.approx(pause_s)
 
 
 class Slow(Controller):
