@@ -1,8 +1,9 @@
 """Kubus beside the real Kubernetes: python -m tests.tools.bench.bench_kubernetes [--rounds N] [PART ...]
 
-The parts are operations, distinct (the same without equal specs), throughput, scheduling and sync. Each round of
-a part starts a new control plane of each system, one after the other. Both sync their writes to disk, and authenticate
-the client by a bearer token. The output gives the medians of the rounds, and Kubus' speed relative to Kubernetes.
+The parts are operations, distinct (the same without equal specs), large-responses, steps (of rolling updates),
+throughput, scheduling and sync. Each round of a part starts a new control plane of each system, one after the other.
+Both sync their writes to disk, and authenticate the client by a bearer token. The output gives the medians of the
+rounds, and Kubus' speed relative to Kubernetes.
 tests/judges/differential/reference.py describes where the Kubernetes programs come from.
 """
 
@@ -23,7 +24,7 @@ import yaml
 
 from tests.judges.differential import reference
 from tests.support.cluster import Cluster
-from tests.tools.bench import bench_api, operations
+from tests.tools.bench import bench_api, large_responses, operations, stepwise_rollouts
 from tests.tools.bench.bench_api import Target
 from tests.tools.bench.connection import MERGE_PATCH, Connection, Object, send_all
 from tests.tools.bench.figures import ROUNDS, Figures, medians, rounded, sized
@@ -151,6 +152,8 @@ ALL_ROLES = ("scheduler", "controller-manager")
 PARTS = {
     "operations": Part(lambda plane: operations.median_latencies_ms(plane.target, distinct=False), " ms", ALL_ROLES),
     "distinct": Part(lambda plane: operations.median_latencies_ms(plane.target, distinct=True), " ms", ALL_ROLES),
+    "large-responses": Part(lambda plane: large_responses.durations_ms(plane.target), " ms", ALL_ROLES),
+    "steps": Part(lambda plane: stepwise_rollouts.durations_ms(plane.target), " ms", ALL_ROLES),
     "throughput": Part(throughput, "/s", ALL_ROLES),
     "scheduling": Part(scheduling, "/s", ("scheduler",)),
     "sync": Part(scheduler_sync, " ms", ()),

@@ -25,8 +25,8 @@ class RequestFailedError(OSError):
 
 
 class Connection:
-    def __init__(self, target: Target) -> None:
-        self._headers = target.headers
+    def __init__(self, target: Target, headers: dict[str, str] | None = None) -> None:
+        self._headers = target.headers | (headers or {})
         self._http = http.client.HTTPSConnection(target.host, target.port, context=target.tls, timeout=TIMEOUT_S)
 
     def close(self) -> None:

@@ -46,6 +46,8 @@ OTHER_PARTS = {
     "fast-takeover": "bench_during_faults fast-takeover",
     "stalls": "bench_stalls",
     "sync": "bench_kubernetes sync",
+    "large-responses": "bench_kubernetes large-responses",
+    "steps": "bench_kubernetes steps",
     "large-faults": "bench_large",
     "scale": "bench_simulated",
     "workloads": "bench_workloads",
