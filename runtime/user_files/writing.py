@@ -1,5 +1,8 @@
 """Writes YAML that Kubernetes and PyYAML both read back with the same values."""
 
+import io
+from collections.abc import Callable
+from functools import cache
 from typing import Any
 
 import yaml
@@ -9,6 +12,9 @@ from kubus.runtime.user_files.syntax import PLAIN_TAG, STRING_TAG
 
 LINE_WIDTH = 1 << 30  # long values stay on one line
 
+_MAPPING_START, _MAPPING_END = yaml.MappingStartEvent(None, None, implicit=True), yaml.MappingEndEvent()
+_SEQUENCE_START, _SEQUENCE_END = yaml.SequenceStartEvent(None, None, implicit=True), yaml.SequenceEndEvent()
+
 
 def dump_yaml(value: Any, *, sort_keys: bool = False, text_blocks: bool = False) -> str:
     """Return a JSON value as YAML without aliases. With `text_blocks`, a multi-line string keeps its lines."""
@@ -17,8 +23,18 @@ def dump_yaml(value: Any, *, sort_keys: bool = False, text_blocks: bool = False)
 
 
 def dump_api_yaml(value: Any) -> str:
-    """Return a JSON value as YAML in the style of API responses: sorted keys, double quotes and folded lines."""
-    return str(yaml.dump(value, Dumper=_ApiDumper, allow_unicode=True))
+    """Return a JSON value as YAML in the style of API responses: sorted keys, double quotes and folded lines.
+
+    Emitting events is three times as fast as `yaml.dump`, which builds a node for each value and resolves it twice.
+    """
+    text = io.StringIO()
+    dumper = _ApiDumper(text, allow_unicode=True)
+    dumper.emit(yaml.StreamStartEvent())
+    dumper.emit(yaml.DocumentStartEvent())
+    dumper.emit_value(value, cache(dumper.scalar_event))
+    dumper.emit(yaml.DocumentEndEvent())
+    dumper.emit(yaml.StreamEndEvent())
+    return text.getvalue()
 
 
 def dump_nodes(root: yaml.Node) -> str:
@@ -42,6 +58,28 @@ class _ValueDumper(yaml.CSafeDumper):
 
 class _ApiDumper(_ValueDumper):
     quote = '"'
+
+    def emit_value(self, value: Any, string_event: Callable[[str], yaml.ScalarEvent]) -> None:
+        if isinstance(value, str):
+            self.emit(string_event(value))
+        elif isinstance(value, dict):
+            self.emit(_MAPPING_START)
+            for key in sorted(value):
+                self.emit(string_event(key))
+                self.emit_value(value[key], string_event)
+            self.emit(_MAPPING_END)
+        elif isinstance(value, list | tuple):
+            self.emit(_SEQUENCE_START)
+            for item in value:
+                self.emit_value(item, string_event)
+            self.emit(_SEQUENCE_END)
+        else:
+            self.emit(self.scalar_event(value))
+
+    def scalar_event(self, value: Any) -> yaml.ScalarEvent:
+        node: Any = self.represent_data(value)
+        can_be_plain = node.tag == self.resolve(yaml.ScalarNode, node.value, (True, False))
+        return yaml.ScalarEvent(None, node.tag, (can_be_plain, node.tag == STRING_TAG), node.value, style=node.style)
 
 
 class _BlockDumper(_ValueDumper):

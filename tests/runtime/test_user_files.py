@@ -32,7 +32,7 @@ from kubus.runtime import config
 from kubus.runtime.user_files.documents import MANIFESTS, SETTINGS, parse_document, parse_documents
 from kubus.runtime.user_files.files import UserFileError
 from kubus.runtime.user_files.syntax import Limits
-from kubus.runtime.user_files.writing import dump_yaml
+from kubus.runtime.user_files.writing import dump_api_yaml, dump_yaml
 from tests.support import installed
 
 ROOT = Path(__file__).parents[2]
@@ -323,9 +323,14 @@ VALUES = st.recursive(
 
 @given(st.dictionaries(TEXTS, VALUES, max_size=3))
 def test_written_values_are_read_back(value):
-    for text in (dump_yaml(value), json.dumps(value), json.dumps(value, indent="\t", ensure_ascii=False)):
+    for text in (
+        dump_yaml(value),
+        dump_api_yaml(value),
+        json.dumps(value),
+        json.dumps(value, indent="\t", ensure_ascii=False),
+    ):
         assert parse_document(text, "a", MANIFESTS).value == parse_document(text, "a", SETTINGS).value == value
-    assert yaml.safe_load(dump_yaml(value)) == value
+    assert yaml.safe_load(dump_yaml(value)) == yaml.safe_load(dump_api_yaml(value)) == value
 
 
 def test_too_many_values_are_rejected_before_any_document_is_built():
