@@ -114,7 +114,7 @@ def _build_ephemeral_claim(pod: Pod, name: str, template: PersistentVolumeClaimT
 class ClaimContext:
     """The cluster state needed to reconcile a PersistentVolumeClaim.
 
-    volumes        all volumes of the claim's StorageClass, those that refer to it, and the one that it names
+    volumes        the volume that the claim names, or else those to which it may be bound
     storage_class  the claim's StorageClass, or None if it does not exist
     default_class  the name of the default StorageClass, or ""
     node           the Node in the claim's selected-node annotation, or None

@@ -43,6 +43,8 @@ from kubus.api.objects.volume_matching import (
     claim_key,
     claim_keys_of_pod,
     claims_of_pod,
+    is_bound_to,
+    matching_volumes,
     node_affinity_of,
     selected_node,
     storage_class_name,
@@ -152,16 +154,23 @@ class PersistentVolumeBinder(Controller):
                 return mark_volume_failed(volume, "VolumeFailedDelete", error.message)
         return []
 
+    def _candidate_volumes(self, claim: PersistentVolumeClaim) -> list[PersistentVolume]:
+        if name := claim["spec"].get("volumeName"):
+            return [named] if (named := self.volumes.get(name)) else []
+        reserved = self.volumes.by_index(BY_CLAIM, key_of(claim))
+        if any(is_bound_to(volume, claim) for volume in matching_volumes(claim, reserved)):
+            return reserved
+        unclaimed = filter(_is_unclaimed, self.volumes.by_index(BY_CLASS, storage_class_name(claim)))
+        # Until the cache shows that a volume was given to another claim, each claim would choose it and get a conflict.
+        written = self.expectations.awaited_objects
+        return [*reserved, *(volume for volume in unclaimed if (VOLUMES, key_of(volume)) not in written)]
+
     def _build_claim_context(self, claim: PersistentVolumeClaim) -> ClaimContext:
-        volumes = [named] if (named := self.volumes.get(claim["spec"].get("volumeName") or "")) else []
-        if not claim["spec"].get("volumeName"):
-            of_class = self.volumes.by_index(BY_CLASS, storage_class_name(claim))
-            volumes = [*self.volumes.by_index(BY_CLAIM, key_of(claim)), *filter(_is_unclaimed, of_class)]
         pods = self.pods.by_index(BY_CLAIM, key_of(claim))
         addon = self.deployments.get(LOCAL_PATH_KEY)
         aliases = (KIND_PROVISIONER,) if addon is not None and addon_of(addon) else ()
         return ClaimContext(
-            volumes=volumes,
+            volumes=self._candidate_volumes(claim),
             storage_class=self.classes.get(storage_class_name(claim)),
             default_class=default_class_name("StorageClass", self.classes.list()),
             node=self.nodes.get(selected_node(claim)),

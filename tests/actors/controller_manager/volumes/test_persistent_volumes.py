@@ -1,5 +1,6 @@
 """Tests for binding, provisioning, reclaiming and protecting PersistentVolumes."""
 
+import asyncio
 import dataclasses
 from pathlib import Path
 from typing import Any
@@ -323,6 +324,24 @@ def test_claims_bind_one_to_one_despite_faults(seed, tmp_path):
     simulation.run()
     assert sorted(claims) == ["default/c-1", "default/c-2"]
     assert sorted(found["status"]["phase"] for found in volumes.values()) == ["Bound", "Bound", "Released"]
+
+
+def test_claims_choose_different_volumes_before_the_cache_shows_their_choices():
+    simulation = Simulation(0, [PersistentVolumeBinder])
+    for number in range(3):
+        simulation.world.put("persistentvolumes", plain(volume(f"pv-{number}", f"{number + 1}Gi", "manual")))
+    simulation.run()
+    for number in range(3):
+        simulation.world.put("persistentvolumeclaims", plain(claim(f"c-{number}", "1Gi", "manual")))
+
+    async def reconcile_each_claim_once() -> None:
+        await simulation.begin()
+        for number in range(3):
+            await simulation.controllers[0]._reconcile(f"claim default/c-{number}")
+
+    asyncio.run(reconcile_each_claim_once())
+    chosen = [each["spec"].get("claimRef", {}).get("name") for each in simulation.world.all("persistentvolumes")]
+    assert chosen == ["c-0", "c-1", "c-2"]
 
 
 def test_claim_outlives_pod_and_ephemeral_claim_is_created():
