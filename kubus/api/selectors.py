@@ -57,7 +57,10 @@ class Selector(msgspec.Struct, frozen=True, gc=False):
         if self.nothing:
             return False
         labels = labels or {}
-        return all(requirement.matches(labels) for requirement in self.requirements)
+        for requirement in self.requirements:  # noqa: SIM110 - `all` with a generator takes twice as long
+            if not requirement.matches(labels):
+                return False
+        return True
 
     @property
     def is_empty(self) -> bool:

@@ -35,7 +35,7 @@ class Selection:
         for index, value, equal in self._fields:
             if (traits[index] == value) is not equal:
                 return False
-        return self._labels.is_empty or self._labels.matches(traits[-1])
+        return self._labels.matches(traits[-1])
 
 
 MATCH_ALL = Selection("", selectors.EVERYTHING, (), {})
