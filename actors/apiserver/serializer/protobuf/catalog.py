@@ -12,11 +12,10 @@ import re
 from collections.abc import Mapping
 from dataclasses import dataclass
 from functools import cache
-from importlib import resources
+from pathlib import Path
 
-from kubus.actors.apiserver.serializer.protobuf import protos
-
-_MESSAGE_PATTERN = re.compile(r"^message (\w+) \{$")
+_DIRECTORY = Path(__file__).with_name("protos")
+_MESSAGE_PATTERN = re.compile(r"^message (\w+) \{$", re.MULTILINE)
 _FIELD_PATTERN = re.compile(
     r"^  (optional |repeated )?(?:map<(?P<key>\w+), (?P<value>[\w.]+)>|(?P<type>[\w.]+)) "
     r"(?P<name>[\w$-]+) = (?P<number>\d+)(?: \[\((?P<mark>\w+)\) = true\])?;$"
@@ -99,31 +98,27 @@ def message_name_for_kind(api_version: str, kind: str) -> str:
 def find_message(name: str) -> Message | None:
     """Return the message named `package.Name`, or None if it does not exist."""
     package, _, message = name.rpartition(".")
-    return _load_package(package).get(message) if package in _known_packages() else None
+    return _parse_message(package, message) if package in _known_packages() and message in _sources(package) else None
 
 
 @cache
 def _known_packages() -> frozenset[str]:
-    names = (file.name for file in resources.files(protos).iterdir())
-    return frozenset(name.removesuffix(".proto") for name in names if name.endswith(".proto"))
+    return frozenset(file.stem for file in _DIRECTORY.glob("*.proto"))
 
 
 @cache
-def _load_package(package: str) -> dict[str, Message]:
-    file = resources.files(protos) / f"{package}.proto"
-    found: dict[str, Message] = {}
-    name, is_list, is_either = "", False, False
-    fields: dict[int, Field] = {}
-    for text in file.read_text().splitlines():
-        if start := _MESSAGE_PATTERN.match(text):
-            name, fields, is_list, is_either = start[1], {}, False, False
-        elif text == "}":
-            found[name] = Message(fields, is_list, is_either)
-        elif field := _FIELD_PATTERN.match(text):
-            is_list = is_list or field["mark"] == "list"
-            is_either = is_either or field["mark"] == "either"
-            fields[int(field["number"])] = _parse_field(field, package)
-    return found
+def _sources(package: str) -> dict[str, str]:
+    """Return the text that follows the first line of each message, by name."""
+    _, *parts = _MESSAGE_PATTERN.split((_DIRECTORY / f"{package}.proto").read_text())
+    return dict(zip(parts[::2], parts[1::2], strict=True))
+
+
+@cache
+def _parse_message(package: str, name: str) -> Message:
+    matches = list(filter(None, map(_FIELD_PATTERN.match, _sources(package)[name].splitlines())))
+    marks = {match["mark"] for match in matches}
+    fields = {int(match["number"]): _parse_field(match, package) for match in matches}
+    return Message(fields, "list" in marks, "either" in marks)
 
 
 def _parse_field(match: re.Match[str], package: str) -> Field:

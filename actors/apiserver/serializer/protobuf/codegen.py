@@ -145,7 +145,10 @@ def _field_statements(number: int, field: Field, names: dict[str, Any]) -> list[
         _, wire_type, encode = _LEAVES[field.kind]
     else:
         wire_type = BYTES
-        encode = partial(_encode_wrapper, field.kind) if _is_wrapper(field.kind) else _function_for(field.kind)
+        if _is_wrapper(field.kind):
+            encode = partial(_encode_wrapper, field.kind)
+        else:
+            encode = partial(_compile_and_encode, field.kind, names, f"encode_{number}")
     names[f"encode_{number}"] = encode
     tag = _tag(number, wire_type)
     data = "value.encode()" if field.kind == "string" else f"encode_{number}(value)"
@@ -163,6 +166,12 @@ def _field_statements(number: int, field: Field, names: dict[str, Any]) -> list[
     if _field_type(field, is_shared=False) is msgspec.Raw:
         return ["if value != null:", f"  {append}"]
     return [append]
+
+
+def _compile_and_encode(message_name: str, names: dict[str, Any], name: str, source: Any) -> bytes:
+    """Stand in for a message's function in `names` until its first call, because objects use few of the messages."""
+    function = names[name] = _function_for(message_name)
+    return function(source)
 
 
 def _tag(number: int, wire_type: int = BYTES) -> str:

@@ -107,30 +107,27 @@ def test_any_bytes_are_decoded_or_refused():
             assert error.code in (400, 415)
 
 
-def test_nesting_is_bounded():
+def test_nesting_is_bounded(monkeypatch):
     raw = b""
     for _ in range(200):
         raw = field(4, raw)
     schema = catalog.Message({4: catalog.Field("next", "meta_v1.Loop")})
-    catalog._load_package("meta_v1")["Loop"] = schema
-    try:
-        with pytest.raises(wire.MalformedProtobufError, match="nested"):
-            wire._decode_message(schema, raw, 0)
-    finally:
-        del catalog._load_package("meta_v1")["Loop"]
+    monkeypatch.setattr(wire, "find_message", {"meta_v1.Loop": schema}.get)
+    with pytest.raises(wire.MalformedProtobufError, match="nested"):
+        wire._decode_message(schema, raw, 0)
 
 
 @pytest.mark.parametrize(
     "version", ["v7", "v" + "1" * 300, "v" + "1" * 100_000, "../v1", "v1\0", "\n", ""], ids=lambda text: text[:8]
 )
 def test_unknown_api_version_is_rejected_and_not_cached(version):
-    known = catalog._load_package.cache_info().currsize
+    known = catalog._sources.cache_info().currsize
     for group in ("apps/", "", "policy/"):
         if group + version not in ("v1", ""):
             with pytest.raises(ApiError) as refused:
                 wire.to_json(envelope(group + version, "Deployment", b""))
             assert refused.value.code == 415
-    assert catalog._load_package.cache_info().currsize == known
+    assert catalog._sources.cache_info().currsize == known
 
 
 def test_catalog_knows_every_built_in_kind_and_every_message_it_uses():
@@ -146,8 +143,8 @@ def test_catalog_knows_every_built_in_kind_and_every_message_it_uses():
         "policy_v1",
     }
     for package in packages & catalog._known_packages():
-        for name, message in catalog._load_package(package).items():
-            for one in message.fields.values():
+        for name in catalog._sources(package):
+            for one in catalog._parse_message(package, name).fields.values():
                 known = (
                     one.kind in catalog.SCALARS | catalog.SPECIAL_MESSAGES or catalog.find_message(one.kind) is not None
                 )
