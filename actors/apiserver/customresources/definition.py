@@ -10,7 +10,7 @@ import orjson
 
 from kubus.actors.apiserver.customresources import conditions, version_checks
 from kubus.actors.apiserver.customresources.schema import structural
-from kubus.actors.apiserver.resources.columns.cluster import DEFINITION_COLUMNS
+from kubus.actors.apiserver.resources.columns.cluster import DEFINITION_COLUMNS, ShownDefinition
 from kubus.actors.apiserver.resources.kinds.status_strategy import StatusSubresourceStrategy
 from kubus.actors.apiserver.resources.resource import Resource
 from kubus.actors.apiserver.resources.resource_builders import define_resource
@@ -280,4 +280,5 @@ def crd_resource() -> Resource:
         status=True,
         strategy=CustomResourceDefinitionStrategy(),
         columns=DEFINITION_COLUMNS,
+        column_fields=ShownDefinition,
     )

@@ -220,6 +220,9 @@ class Resource:
     subresources: Mapping[str, Subresource] = field(default_factory=dict)
     strategy: Strategy = field(default_factory=Strategy)
     columns: tuple[Column, ...] = ()
+    column_fields: type | None = (
+        None  # a TypedDict with raw metadata, if the columns need only a small part of an object
+    )
     selectable_fields: Mapping[str, Callable[[dict], str]] = field(default_factory=dict)
     conversion: Conversion | None = None  # set if the resource is stored in another version
     custom: CustomResourceVersion | None = None  # set for custom resources

@@ -86,11 +86,14 @@ async def _protobuf_list(
 
 async def _table(representation: Representation, bodies: list[bytes], metadata: dict[str, Any]) -> ApiResponse:
     resource, include, now = representation.resource, representation.include, representation.clock.wall()
+    decoder: msgspec.json.Decoder[Any] = msgspec.json.Decoder(resource.column_fields or dict[str, msgspec.Raw])
 
     def compute_row(body: bytes) -> _TableRow:
-        parts = _RAW_FIELDS_DECODER.decode(body)
+        parts = decoder.decode(body)
         raw_metadata = parts.pop("metadata")
-        obj = {name: orjson.loads(memoryview(part)) for name, part in parts.items()}
+        obj = {
+            name: orjson.loads(memoryview(part)) if type(part) is msgspec.Raw else part for name, part in parts.items()
+        }
         obj["metadata"] = {
             name: orjson.loads(memoryview(part))
             for name, part in _RAW_FIELDS_DECODER.decode(raw_metadata).items()

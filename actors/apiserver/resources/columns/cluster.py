@@ -1,5 +1,9 @@
 """Table columns for Nodes, Namespaces, Events, ConfigMaps, Secrets, RBAC objects, Leases, metrics and similar kinds."""
 
+from typing import Any, TypedDict
+
+import msgspec
+
 from kubus.actors.apiserver.resources.columns.cells import (
     AGE_COLUMN,
     CREATED_AT_COLUMN,
@@ -187,6 +191,27 @@ PRIORITY_CLASS_COLUMNS: tuple[Column, ...] = (
     AGE_COLUMN,
     string_column("PreemptionPolicy", "preemptionPolicy", ""),
 )
+
+
+class _ShownVersion(TypedDict, total=False):
+    name: Any
+    served: Any
+    storage: Any
+
+
+class _ShownDefinitionSpec(TypedDict, total=False):
+    group: Any
+    names: Any
+    scope: Any
+    versions: list[_ShownVersion]
+
+
+class ShownDefinition(TypedDict, total=False):
+    """The fields that DEFINITION_COLUMNS read. Nearly all of a CustomResourceDefinition is schemas."""
+
+    metadata: msgspec.Raw
+    spec: _ShownDefinitionSpec
+    status: Any
 
 
 def _served_versions(definition: dict) -> str:

@@ -98,6 +98,19 @@ async def test_cached_table_row_shows_the_current_age_and_revision(api):
         assert await cells() == ["Running", "2 (30s ago)", "30s"]
 
 
+@with_api()
+async def test_table_of_definitions_is_the_same_without_parsing_their_schemas(api):
+    path = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions"
+    version = {"served": True, "schema": {"openAPIV3Schema": {"type": "object"}}}
+    versions = [version | {"name": "v1", "storage": True}, version | {"name": "v2", "storage": False}]
+    names = {"plural": "pens", "kind": "Pen", "shortNames": ["pn"]}
+    spec = {"group": "a.example", "scope": "Cluster", "names": names, "versions": versions}
+    created = await api.must("POST", path, {"metadata": {"name": "pens.a.example"}, "spec": spec})
+    (row,) = orjson.loads((await answered(api, "GET", f"{path}?includeObject=Object", TABLE)).body)["rows"]
+    resource = REGISTRY.by_kind(created["apiVersion"], created["kind"])
+    assert row["cells"] == to_table(resource, [row["object"]], 0)["rows"][0]["cells"]
+
+
 def test_no_built_in_column_depends_on_the_time_of_caching():
     for resource in REGISTRY:
         name = catalog.message_name_for_kind(resource.api_version, resource.kind)
