@@ -139,7 +139,7 @@ def _render_v2_operation(operation: Operation, names: tuple[str, ...]) -> Object
 def _render_v3_operation(operation: Operation, names: tuple[str, ...]) -> Object:
     made = _common_operation_fields(operation)
     if names:
-        made["parameters"] = [_to_v3_parameter(_build_parameter(name, "query", "")) for name in sorted(names)]
+        made["parameters"] = _query_parameters_v3(names)
     if operation.body:
         content = {media: {"schema": _schema_reference(operation.body, V3_REF_PREFIX)} for media in operation.consumes}
         made["requestBody"] = {"content": content, **({"required": True} if operation.needs_body else {})}
@@ -189,6 +189,11 @@ def _body_parameter_reference(name: str) -> Object:
 @lru_cache(maxsize=64)
 def _query_parameters_v2(names: tuple[str, ...]) -> list[Object]:
     return [_parameter_or_reference(name, "query", "") for name in sorted(names)]
+
+
+@lru_cache(maxsize=64)
+def _query_parameters_v3(names: tuple[str, ...]) -> list[Object]:
+    return [_to_v3_parameter(_build_parameter(name, "query", "")) for name in sorted(names)]
 
 
 def _parameter_or_reference(name: str, where: str, named: str) -> Object:

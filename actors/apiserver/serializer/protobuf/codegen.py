@@ -6,7 +6,6 @@ Here, embedded JSON such as managedFields is copied without being parsed, and th
 are looked up by their JSON text. The source of a function depends only on the definitions in `protos/`.
 """
 
-import base64
 import re
 import struct
 from collections.abc import Callable, Iterator
@@ -250,7 +249,7 @@ def _encode_embedded_json(raw: msgspec.Raw) -> bytes:
 # For each type without a generated encoder: its Python type, its wire type, and the function that encodes it.
 _LEAVES: dict[str, tuple[Any, int, Callable[[Any], bytes]]] = {
     "string": (str, BYTES, str.encode),
-    "bytes": (str, BYTES, partial(base64.b64decode, validate=True)),
+    "bytes": (bytes, BYTES, bytes),  # msgspec decodes base64
     "bool": (bool, VARINT, (b"\x00", b"\x01").__getitem__),
     "double": (float, FIXED64, struct.Struct("<d").pack),
     "Quantity": (str | int | float, BYTES, lambda value: delimited(1, str(value).encode())),
