@@ -46,8 +46,9 @@ _LONGEST_END = len(b"</noframes>")
 _ATTRIBUTE = rb"""([^\s/>][^\s/>=]*)(?:\s*=\s*("[^"]*"?|'[^']*'?|[^\s>]*))?"""
 _TAG_NAME = rb"[a-zA-Z][^\s/>]*+"
 _TEXT = rb"[^<]++|<(?!!--|[a-zA-Z]|!?-?\Z)"  # includes end tags
-_OTHER_TAG = rb"<(?!(?i:%b)[\s/>])%b(?:[\s/]*+%b)*+[\s/]*+>" % (
-    b"|".join([*_LINK_ATTRIBUTES, *_TEXT_ENDS]),
+_OTHER_TAG = rb"<(?!(?:%b)[\s/>])%b(?:[\s/]*+%b)*+[\s/]*+>" % (
+    # An alternative that begins with a set is rejected much faster than one that ignores case.
+    b"|".join(b"[%b%b](?i:%b)" % (tag[:1], tag[:1].upper(), tag[1:]) for tag in (*_LINK_ATTRIBUTES, *_TEXT_ENDS)),
     _TAG_NAME,
     re.sub(rb"\((?!\?)", b"(?:", _ATTRIBUTE),
 )
@@ -55,13 +56,12 @@ _OTHER_TAG = rb"<(?!(?i:%b)[\s/>])%b(?:[\s/]*+%b)*+[\s/]*+>" % (
 _match_next = re.compile(rb"((?:%b|%b)*+)(?:<!(?=--)|<(%b))?" % (_TEXT, _OTHER_TAG, _TAG_NAME)).match
 _match_in_tag = re.compile(rb"[\s/]*(?:>|%b)" % _ATTRIBUTE).match
 _match_url = re.compile(r"((?:[a-zA-Z][a-zA-Z0-9+.-]*:)?//([^/?#]*))?([^?#]*)(.*)", re.DOTALL).match
+_match_plain_path = re.compile(rb"""(["'])(?:/(?![/.])[^/&"']*+)++\1""").fullmatch  # quoted, absolute and clean
 _unescape_slashes = re.compile(rb"&(?:#x2[fF]|#47|sol);").sub
 
 
 def clean_path(path: str) -> str:
     """Resolve the dots and repeated slashes of an absolute path, and keep a final slash."""
-    if path.startswith("/") and "//" not in path and "/." not in path:
-        return path
     return posixpath.normpath("/" + path.lstrip("/")).rstrip("/") + ("/" if path.endswith("/") else "")
 
 
@@ -90,6 +90,7 @@ class HtmlRewriter:
 
     def __init__(self, location: ProxyLocation) -> None:
         self._location = location
+        self._prefix = location.prefix.encode("latin-1")
         self._pending = b""
         self._text_end: re.Pattern[bytes] | None = None  # set inside a comment, a script or the like
 
@@ -141,6 +142,8 @@ class HtmlRewriter:
         return tag.end(1)
 
     def _rewrite_value(self, value: bytes) -> bytes:
+        if _match_plain_path(value) and not value.startswith(self._prefix, 1):  # most links; the rest gives the same
+            return value[:1] + self._prefix + value[1:]
         quote = value[:1] if value[:1] in (b'"', b"'") else b""
         url = _unescape_slashes(b"/", value.removeprefix(quote).removesuffix(quote)).decode("latin-1")
         rewritten = self._location.rewrite(url)

@@ -28,6 +28,7 @@ LOCATION = ProxyLocation("/P", "10.1.2.3:80", "api")
         '<!DOCTYPE html><!-- <a href="/y"> --><!--><a href="/P/x">',
         '1 < 2 <a href="/P/x"><a href="/y',
         "<textarea><a href=/y>",
+        '<abbr href="/y"><TD a="<a href=/y>" b><Img Src="/P/x/y"><a href="/P/.x"><STYLE><a href="/y">',
     ],
 )
 def test_only_absolute_links_change_wherever_the_page_is_split(expected):
@@ -36,6 +37,11 @@ def test_only_absolute_links_change_wherever_the_page_is_split(expected):
     for pieces in [*splits, [bytes([byte]) for byte in page]]:
         rewriter = HtmlRewriter(LOCATION)
         assert (b"".join(map(rewriter.feed, pieces)) + rewriter.finish()).decode() == expected, pieces
+
+
+@pytest.mark.parametrize("url", ["/x/y", "/x/", "/x/../y", "/x//y", "/x/.", "/x?a=/../b", "/P/x", "/Px", "/x#/y"])
+def test_a_link_is_rewritten_like_a_redirect(url):
+    assert HtmlRewriter(LOCATION).feed(f'<a href="{url}">'.encode()) == f'<a href="{LOCATION.rewrite(url)}">'.encode()
 
 
 def test_escaped_slashes_and_the_address_of_the_server_are_recognized():
