@@ -203,6 +203,7 @@ class UsageSampler:
         self._reader, self._watched, self._driver = reader, watched, driver
         self.paths, self._clock, self._log = paths, clock, log
         self._latest: UsageSample | None = None
+        self._layer_sizes: dict[str, int] | None = None  # by container ID; read at most once for each sample
         # the monotonic time and counters at the start of the rate window
         self._before: tuple[float, dict[str, int]] | None = None
 
@@ -244,6 +245,7 @@ class UsageSampler:
         return replace(sample, pods=await asyncio.to_thread(lambda: tuple(usages)))
 
     def _take_sample(self) -> UsageSample:
+        self._layer_sizes = None
         read = [self._reader.pod_usage(pod, runtime) for pod, runtime in self._watched()]
         sample = UsageSample(
             self._clock.wall(), self._reader.read_node_usage(), tuple(item for item in read if item is not None)
@@ -263,11 +265,12 @@ class UsageSampler:
 
     async def _writable_layer_sizes(self) -> dict[str, int]:
         """Return the sizes of the writable layers by container ID, or {} if the runtime call fails."""
-        try:
-            return {item.id: item.rootfs_bytes for item in await self._driver.stats()}
-        except ContainerRuntimeError as error:
-            self._log.debug("could not read container stats from the runtime", error=str(error))
-            return {}
+        if self._layer_sizes is None:
+            try:
+                self._layer_sizes = {item.id: item.rootfs_bytes for item in await self._driver.stats()}
+            except ContainerRuntimeError as error:
+                self._log.debug("could not read container stats from the runtime", error=str(error))
+        return self._layer_sizes or {}
 
     def _add_pod_disk_usage(self, usage: PodUsage, pod: Pod, layers: dict[str, int]) -> PodUsage:
         logs = log_directory(self.paths.logs, pod)

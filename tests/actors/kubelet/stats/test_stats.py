@@ -1,8 +1,10 @@
 """Tests for reading cgroup v1 and v2 usage, computing rates, and the output formats."""
 
+import asyncio
 import contextlib
 import os
 from pathlib import Path
+from unittest.mock import AsyncMock, Mock
 
 import pytest
 
@@ -10,6 +12,7 @@ from kubus.actors.kubelet.stats.cgroups import CgroupReader
 from kubus.actors.kubelet.stats.exposition import cadvisor_metrics, resource_metrics
 from kubus.actors.kubelet.stats.handlers import node_stat
 from kubus.actors.kubelet.stats.machine import directory_bytes, node_usage, parse_net_dev, read_interface_stats
+from kubus.actors.kubelet.stats.sampler import MAX_SAMPLE_AGE_S, SimulatedUsageReader, UsageSampler
 from kubus.actors.kubelet.stats.summary import build_summary
 from kubus.actors.kubelet.stats.usage import (
     BlockIo,
@@ -63,6 +66,17 @@ def test_rates_skip_recreated_cgroups() -> None:
     assert cpu_rates_between({"a": 100, "b": 100, "c": 1}, {"a": 300, "b": 50, "d": 1}, 2.0) == {"a": 100}
     assert cpu_rates_between({"a": 1}, {"a": 2}, 0.0) == {}
     assert cpu_counters(sample()) == {"": 9_000_000_000, "u1": 2_100_000_000, "id1": 2_000_000_000}
+
+
+def test_the_runtime_is_asked_for_disk_usage_once_for_each_sample() -> None:
+    clock, driver = Mock(wall=lambda: now_s), Mock(stats=AsyncMock(return_value=[]))
+    sampler, calls = UsageSampler(SimulatedUsageReader(clock, 1, 1), list, driver, Mock(), clock, Mock()), []
+    for now_s in (0, MAX_SAMPLE_AGE_S / 2, MAX_SAMPLE_AGE_S * 2):  # noqa: B007 - the clock reads it
+        asyncio.run(sampler.sample_with_disk_usage())
+        calls.append(driver.stats.await_count)
+    sampler.refresh()  # as after an eviction
+    asyncio.run(sampler.sample_with_disk_usage())
+    assert [*calls, driver.stats.await_count] == [1, 1, 2, 3]
 
 
 def test_stats_reply_omits_pods_without_a_rate() -> None:
