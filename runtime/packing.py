@@ -7,8 +7,8 @@ operation that holds the GIL. A thread can therefore unpack all documents withou
 
 from collections.abc import Callable, Sequence
 from functools import cached_property
-from itertools import compress
-from operator import and_, attrgetter, eq, not_
+from itertools import compress, count, pairwise
+from operator import attrgetter, ne, or_
 
 from kubus.runtime.time_slice import Steps
 
@@ -42,28 +42,38 @@ def pack_in_steps[HolderT](
 
 
 class _Pattern:
-    """The tokens that some documents have in common. `is_shared` has one item for each token of such a document."""
+    """The tokens that some documents have in common. `is_own` has one item for each token of such a document."""
 
-    def __init__(self, tokens: list[bytes], is_shared: list[bool]) -> None:
-        self.tokens, self.is_shared, self.is_own = tokens, is_shared, list(map(not_, is_shared))
-        self.shared = list(compress(tokens, is_shared))
+    def __init__(self, tokens: list[bytes], is_own: list[bool]) -> None:
+        self.tokens, self.is_own = tokens, is_own
+        self.own_bytes = len(_SEPARATOR.join(compress(tokens, is_own)))
+
+    @cached_property
+    def _shared_texts(self) -> list[bytes]:
+        """The texts before, between and after the own tokens, with the separators."""
+        bounds = pairwise([-1, *compress(count(), self.is_own), len(self.tokens)])
+        texts = [_SEPARATOR.join([b"", *self.tokens[before + 1 : after], b""]) for before, after in bounds]
+        return [texts[0][1:], *texts[1:-1], texts[-1][:-1]]
 
     @cached_property
     def template(self) -> bytes:
-        pieces = zip(self.tokens, self.is_own, strict=True)
-        return _SEPARATOR.join(b"%b" if own else token.replace(b"%", b"%%") for token, own in pieces)
+        return b"%b".join(text.replace(b"%", b"%%") for text in self._shared_texts)
 
-    def fits(self, tokens: list[bytes]) -> bool:
-        return list(compress(tokens, self.is_shared)) == self.shared
+    @cached_property
+    def _gaps(self) -> list[int]:
+        return [len(text) for text in self._shared_texts[:-1]]
 
-    def parts_of(self, tokens: list[bytes]) -> bytes:
-        return _SEPARATOR.join(compress(tokens, self.is_own))
+    def parts_of(self, document: bytes) -> bytes | None:
+        """Return the document's own tokens, or None if it does not fit. Finding all tokens would be much slower."""
+        parts, end, find = [], 0, (document + _SEPARATOR).find
+        for gap in self._gaps:
+            start = end + gap
+            parts.append(document[start : (end := find(_SEPARATOR, start))])
+        return _SEPARATOR.join(parts) if self.template % tuple(parts) == document else None
 
     def narrowed(self, tokens: list[bytes]) -> _Pattern:
         """Return the pattern that these tokens fit too."""
-        return _Pattern(
-            tokens, list(map(and_, self.is_shared, map(eq, tokens, self.tokens, strict=False), strict=False))
-        )
+        return _Pattern(tokens, list(map(or_, self.is_own, map(ne, tokens, self.tokens, strict=False), strict=False)))
 
 
 class Packer:
@@ -76,11 +86,11 @@ class Packer:
         """Return the arguments of `unpack`, or None if the document does not fit the template of earlier ones."""
         if len(document) not in DOCUMENT_BYTES:
             return None
-        tokens, limit_bytes = document.split(_SEPARATOR), MAX_OWN_FRACTION * len(document)
-        for pattern in self._patterns.get(len(tokens), ()):
-            if pattern.fits(tokens) and len(parts := pattern.parts_of(tokens)) <= limit_bytes:
+        limit_bytes = MAX_OWN_FRACTION * len(document)
+        for pattern in self._patterns.get(document.count(_SEPARATOR) + 1, ()):
+            if (parts := pattern.parts_of(document)) is not None and len(parts) <= limit_bytes:
                 return pattern.template, parts
-        self._learn(tokens, limit_bytes)
+        self._learn(document.split(_SEPARATOR), limit_bytes)
         return None
 
     def _learn(self, tokens: list[bytes], limit_bytes: float) -> None:
@@ -89,10 +99,10 @@ class Packer:
             self._patterns.clear()
         patterns = self._patterns.setdefault(len(tokens), [])
         narrowed = [pattern.narrowed(tokens) for pattern in patterns]
-        sizes = [len(pattern.parts_of(tokens)) for pattern in narrowed]
+        sizes = [pattern.own_bytes for pattern in narrowed]
         if sizes and min(sizes) <= limit_bytes:
             closest = sizes.index(min(sizes))
             patterns[: closest + 1] = [narrowed[closest], *patterns[:closest]]
         else:
-            added = _Pattern(tokens, [False] + [True] * (len(tokens) - 1))  # `unpack` needs at least one part
+            added = _Pattern(tokens, [True] + [False] * (len(tokens) - 1))  # `unpack` needs at least one part
             patterns[:] = [added, *patterns[: MAX_VARIANTS - 1]]
