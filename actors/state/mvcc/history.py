@@ -61,10 +61,12 @@ class RevisionHistory:
     def replace_version(self, old: StoredVersion, equal: StoredVersion) -> None:
         """Hold another form of a version, if it is still in the history."""
         for versions in (self._changes, self._past.get(old.key, [])):
-            first = bisect_left(versions, old.mod_revision, key=_mod_revision)
-            for position in range(first, bisect_right(versions, old.mod_revision, first, key=_mod_revision)):
+            for position in range(bisect_left(versions, old.mod_revision, key=_mod_revision), len(versions)):
                 if versions[position] is old:
                     versions[position] = equal
+                    break
+                if versions[position].mod_revision > old.mod_revision:
+                    break
 
     # Reading
 
