@@ -429,7 +429,7 @@ class Actor(RuntimeActor):
             f"{super().setup.role}.{name}", stream=is_stream, roles=getattr(function, ROLES_ATTRIBUTE) or self.__callers
         )
         parameters = _MethodParameters(name, function)
-        bound = getattr(self, name)
+        bound = partial(function, self)  # an attribute such as `log` can hide the method
 
         async def handle_call(request: MethodArguments, context: Context) -> MethodResult:
             tracer, caller = tracing.of_process(), tracing.decode_cause(context.cause, context.sender)

@@ -39,6 +39,11 @@ class Greeter(kubus.Actor):
         for number in range(to):
             yield number
 
+    @kubus.method
+    def log(self, text: str) -> str:
+        self.log.info("asked to log", text=text)
+        return text
+
     @kubus.method(roles=["scheduler"])
     def secret(self) -> int:
         return 42
@@ -100,6 +105,7 @@ def test_methods_accept_and_return_plain_data(asking):
     assert asking.call("greet", guest={"name": "Ada", "age": 36}) == {"name": "hello Ada", "age": 37}
     assert asking.call("greeter.greet", guest=Guest("Bob").__dict__, greeting="hi") == {"name": "hi Bob", "age": 1}
     assert asking.items("count", to=3) == [0, 1, 2]
+    assert asking.call("log", text="named like a member") == "named like a member"
     assert "greeter.count(to: int)" in asking.call("control.inspect")["state"]["methods"]
 
 
