@@ -30,8 +30,9 @@ HEARTBEAT_MS = 1_000  # heartbeat interval for remote peers
 HEARTBEAT_TIMEOUT_MS = 4_000  # closes a silent connection; longer than the pause of 3 s that streams survive
 HANDSHAKE_RETRY_DELAY_S = 1.0  # delay before retrying a rejected handshake; the key may be trusted by then
 CONNECT_TIMEOUT_MS = 2_000  # TCP connect timeout, after which the connection is retried
+KEY_REJECTED = "the server does not trust this actor's key"
 HANDSHAKE_FAILURE_REASONS: dict[int, str] = {
-    zmq.EVENT_HANDSHAKE_FAILED_AUTH: "the server does not trust this actor's key",
+    zmq.EVENT_HANDSHAKE_FAILED_AUTH: KEY_REJECTED,
     zmq.EVENT_HANDSHAKE_FAILED_PROTOCOL: "the server has an unexpected key or does not use encryption",
     zmq.EVENT_HANDSHAKE_FAILED_NO_DETAIL: "the server did not finish the handshake",
 }

@@ -9,8 +9,8 @@ so that Kubus is silent as a library.
 
 A terminal shows the unfinished work below the other output, with durations. Any other destination gets plain lines.
 
-A thread runs while work is unfinished. Do not fork, enter a namespace, prompt, or let a child process write to the
-terminal during that time.
+A thread runs while work is unfinished. Do not enter a namespace, prompt, or let a child process write to the terminal
+during that time.
 """
 
 import contextlib
@@ -24,9 +24,13 @@ from typing import IO, Any
 from kubus.runtime.printable import printable, printable_lines, terminal_columns, wrap
 
 TICK_S = 0.1
+THREAD_EXIT_TIMEOUT_S = 1.0  # a debugger can keep a thread that has ended
 TERMINAL_DELAY_S = 0.5  # shorter work would only flicker, and is not worth the import of rich
 PLAIN_DELAY_S = 1.0  # leaves a command time to start, and still to speak within two seconds
 PLAIN_INTERVAL_S = 10.0  # between the lines of a log about the same work
+QUIET_WAITS_VARIABLE = "KUBUS_QUIET_WAITS"  # for a caller that reads the output, which must not depend on the speed
+
+_lock = threading.RLock()
 
 
 class Work:
@@ -68,20 +72,20 @@ class PlainDisplay:
 
     def __init__(self, out: IO[str]) -> None:
         self._out = out
-        self._lock = threading.RLock()
         self._unfinished: list[Work] = []
         self._stop_ticker: Callable[[], None] = lambda: None
+        self._shared: dict[str, Any] = {}  # the standard streams that are replaced
         self.steps = 0
 
     def begin(self, work: Work) -> None:
-        with self._lock:
+        with _lock:
             self._unfinished.append(work)
             if len(self._unfinished) == 1:
                 self._start_ticker()
             self._show_beginning(work)
 
     def end(self, work: Work, *, has_failed: bool) -> None:
-        with self._lock:
+        with _lock:
             self._unfinished.remove(work)
             self._show_end(work, time.monotonic() - work.began, has_failed=has_failed)
             stop_ticker = None if self._unfinished else self._stop_ticker
@@ -89,23 +93,31 @@ class PlainDisplay:
             stop_ticker()
 
     def write_output(self, work: Work, text: str) -> None:
-        with self._lock:
+        with _lock:
             if work.announced is None:
                 self._announce(work, work.heading)
             for line in printable_lines(text.replace("\r\n", "\n").removesuffix("\n")).split("\n"):
                 self._print(f"    {line}".rstrip())
+
+    def restore_streams(self) -> None:
+        while self._shared:
+            setattr(sys, *self._shared.popitem())
 
     def _start_ticker(self) -> None:
         stopped = threading.Event()
 
         def tick() -> None:
             while not stopped.wait(TICK_S):
-                with self._lock:
+                with _lock:
                     self._refresh(time.monotonic())
 
         def stop() -> None:
             stopped.set()
             ticker.join()
+            # The kernel counts the thread a little longer, and lets only a process with one thread enter a namespace.
+            deadline = time.monotonic() + THREAD_EXIT_TIMEOUT_S
+            while os.path.exists(f"/proc/self/task/{ticker.native_id}") and time.monotonic() < deadline:
+                os.sched_yield()
 
         ticker = threading.Thread(target=tick, name="progress", daemon=True)
         ticker.start()
@@ -120,10 +132,13 @@ class PlainDisplay:
             self._print(f"{work.label} {printable(work.detail) or 'done'} ({seconds:.1f} s)")
 
     def _refresh(self, now: float) -> None:
-        for work in self._unfinished[-1:]:  # the innermost work is the most specific
+        for work in reversed(self._unfinished):  # the innermost work is the most specific
             due = work.began + PLAIN_DELAY_S if work.announced is None else work.announced + PLAIN_INTERVAL_S
-            if now >= due:
+            if now >= due and (work.label or not os.environ.get(QUIET_WAITS_VARIABLE)):
                 self._announce(work, work.describe(work.amount, f"{now - work.began:.0f} s"))
+                for outer in self._unfinished[: self._unfinished.index(work)]:
+                    outer.announced = work.announced
+                return
 
     def _announce(self, work: Work, line: str) -> None:
         work.announced = time.monotonic()
@@ -145,10 +160,10 @@ class TerminalDisplay(PlainDisplay):
         super().__init__(out)
         self._drawn_lines = 0
         self._is_in_line = False  # whether the program has printed the beginning of a line
-        self._shared: dict[str, Any] = {}
 
     def _show_beginning(self, work: Work) -> None:
         if len(self._unfinished) == 1:
+            self._is_in_line = False
             self._shared = {name: each for name in ("stdout", "stderr") if terminal_columns(each := getattr(sys, name))}
             for name, stream in self._shared.items():
                 setattr(sys, name, _SharedStream(stream, self))
@@ -158,14 +173,14 @@ class TerminalDisplay(PlainDisplay):
             self._print(work.describe("failed" if has_failed else "", f"{seconds:.1f} s"))
         if not self._unfinished:
             self._erase()
-            for name, stream in self._shared.items():
-                setattr(sys, name, stream)
+            self.restore_streams()
 
     def _refresh(self, now: float) -> None:
-        if self._is_in_line or not self._unfinished:
-            return
-        if now - self._unfinished[0].began >= TERMINAL_DELAY_S:
-            lines = _render(self._unfinished, now, self._out)
+        lasting = [work for work in self._unfinished if now - work.began >= TERMINAL_DELAY_S]
+        if not lasting:
+            self._erase()
+        elif not self._is_in_line:
+            lines = _render(lasting, now, self._out)
             self._send(self._eraser() + "".join(f"{line}\n" for line in lines))
             self._drawn_lines = len(lines)
 
@@ -174,14 +189,16 @@ class TerminalDisplay(PlainDisplay):
         super()._print(wrap(line, terminal_columns(self._out)))
 
     def _eraser(self) -> str:
-        return f"\r\x1b[{self._drawn_lines}A\x1b[J" if self._drawn_lines else ""
+        """tmux would keep each frame in its history if the whole screen were erased."""
+        return "\r" + "\x1b[2K\x1b[A" * self._drawn_lines + "\x1b[2K" if self._drawn_lines else ""
 
     def _erase(self) -> None:
-        self._send(self._eraser())
+        if self._drawn_lines:
+            self._send(self._eraser())
         self._drawn_lines = 0
 
     def write_above(self, stream: Any, data: str | bytes) -> int:
-        with self._lock:
+        with _lock:
             if data:
                 self._erase()
                 self._is_in_line = data[-1:] not in ("\n", b"\n")
@@ -229,18 +246,40 @@ _display: PlainDisplay | None = None
 
 
 def enable(out: IO[str] | None) -> None:
-    """Show the progress of this process on a stream, which is None if it was closed. A forked child shows none."""
+    """Show the progress of this process on a stream, or with None show nothing. A forked child shows nothing."""
     global _display
-    can_redraw = terminal_columns(out) and os.environ.get("TERM") != "dumb"
-    _display = (TerminalDisplay if can_redraw else PlainDisplay)(out) if out else None
+    is_terminal = terminal_columns(out) and os.environ.get("TERM") != "dumb"
+    _display = (TerminalDisplay if is_terminal else PlainDisplay)(out) if out else None
 
 
-def disable() -> None:
+@contextlib.contextmanager
+def enabled(out: IO[str] | None) -> Iterator[None]:
     global _display
-    _display = None
+    earlier = _display
+    enable(out)
+    try:
+        yield
+    finally:
+        _display = earlier
 
 
-os.register_at_fork(after_in_child=disable)
+def can_redraw() -> bool:
+    return isinstance(_display, TerminalDisplay)
+
+
+def sharing(stream: IO[str]) -> Any:
+    """Return how to write to a stream that was obtained before the work began."""
+    return _SharedStream(stream, _display) if isinstance(_display, TerminalDisplay) and stream.isatty() else stream
+
+
+def _leave_display_to_parent() -> None:
+    if _display:
+        _display.restore_streams()
+    enable(None)
+    _lock.release()
+
+
+os.register_at_fork(before=_lock.acquire, after_in_parent=_lock.release, after_in_child=_leave_display_to_parent)
 
 
 def step(
@@ -265,10 +304,27 @@ def _shown(work: Work) -> Iterator[Work]:
     if (display := _display) is None:
         yield work
         return
-    has_failed = True
+    has_failed, pid = True, os.getpid()
     display.begin(work)
     try:
         yield work
         has_failed = False
     finally:
-        display.end(work, has_failed=has_failed)
+        if os.getpid() == pid:
+            display.end(work, has_failed=has_failed)
+
+
+class Phases(contextlib.ExitStack):
+    """Work in which each phase ends when the next begins: steps on a terminal, and waits elsewhere."""
+
+    def __init__(self) -> None:
+        super().__init__()
+        self.current = Work("", "", None, in_bytes=False)
+
+    def begin(self, title: str, total: float | None = None) -> None:
+        self.close()
+        self.current = self.enter_context((step if can_redraw() else waiting)(title, total=total))
+
+    def fail(self) -> None:
+        self.current.detail = "failed"
+        self.close()

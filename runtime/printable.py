@@ -5,8 +5,9 @@ import re
 from typing import IO
 
 DEFAULT_COLUMNS = 80  # of a terminal that does not report its size
-_WORD = re.compile(r"( *)((?:`[^`]+`|\S)+)")  # a quoted command counts as one word
-_MARGIN = re.compile(r" *(?:(?:[-*!|✓✗·]|\d+\.|\[[\d/]+\]) +)?")  # the indentation, with a bullet or a number
+# A command counts as one word. It is quoted, or else follows an indentation or a colon and ends with the line.
+_WORD = r"( *)((?:(?<=[ :] )|^)(?:export|kubus|kubectl|sudo|systemctl) .*|(?:`[^`]+`|\S)+)"
+_MARGIN = r" *(?:(?:[-*!|✓✗·]|\d+\.|\[[\d/]+\]) +)?"  # the indentation, with a bullet or a number
 
 
 def printable(text: str) -> str:
@@ -25,23 +26,30 @@ def terminal_columns(stream: IO[str] | None) -> int:
     """Return the width of the terminal to which a stream writes, or 0 if it writes elsewhere."""
     if stream is None or not stream.isatty():
         return 0
-    return os.get_terminal_size(stream.fileno()).columns or DEFAULT_COLUMNS
+    try:
+        return os.get_terminal_size(stream.fileno()).columns or DEFAULT_COLUMNS
+    except OSError:  # the console of an IDE has no descriptor
+        return DEFAULT_COLUMNS
 
 
 def wrap(text: str, columns: int) -> str:
     """Break long lines between words, and indent the continuations like their line. With 0 columns, change nothing."""
-    return "\n".join(_wrap_line(line, columns) if 0 < columns < len(line) else line for line in text.split("\n"))
+    return "\n".join(_wrap_line(line, columns) if 0 < columns < _width(line) else line for line in text.split("\n"))
 
 
 def _wrap_line(line: str, columns: int) -> str:
-    margin = _MARGIN.match(line := line.expandtabs())[0]  # type: ignore[index]  # the pattern matches any line
-    indent = " " * min(len(margin), columns // 2)
+    line = line.expandtabs()
+    margin = re.match(_MARGIN, line)[0]  # type: ignore[index]  # the pattern matches any line
+    for cells in re.finditer(r"\S  +", line):  # the last cell of a table's row continues in its column
+        if _width(line[: cells.end()]) <= columns // 2:
+            margin = line[: cells.end()]
+    indent = " " * min(_width(margin), columns // 2)
     rows = [margin]
-    for gap, word in _WORD.findall(line[len(margin) :]):
-        if len(rows[-1] + gap + word) <= columns or rows == [margin]:
+    for gap, word in re.compile(_WORD).findall(line, len(margin)):
+        if _width(rows[-1] + gap + word) <= columns or rows == [margin]:
             rows[-1] += gap + word
         else:
-            rows.append(word if len(indent + word) > columns >= len(word) else indent + word)
+            rows.append(word if _width(indent + word) > columns >= _width(word) else indent + word)
     return "\n".join(_pad_to_edges(row, columns) for row in rows)
 
 
@@ -52,6 +60,10 @@ def _pad_to_edges(row: str, columns: int) -> str:
     """
     padded = ""
     for gap, word in re.findall(r"( *)(\S+)", row):
-        room = -len(padded + gap) % columns
-        padded += gap + (" " * room if padded and room < len(word) <= columns else "") + word
+        room = -_width(padded + gap) % columns
+        padded += gap + (" " * room if room < _width(word) <= columns else "") + word
     return padded
+
+
+def _width(text: str) -> int:
+    return len(re.sub(r"\x1b\[[\d;]*\w", "", text))

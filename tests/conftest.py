@@ -39,6 +39,8 @@ os.environ["DOCKER_HOST"] = "unix:///nonexistent/docker.sock"
 os.environ.pop("DOCKER_CONTEXT", None)
 # Nor may a test use this user's image cache. tests/support/cluster.py gives each real cluster one of its own.
 os.environ["KUBUS_IMAGE_CACHE"] = "off"
+# A command must not print more on a slow machine.
+os.environ["KUBUS_QUIET_WAITS"] = "1"
 
 # A forked child must not finalize the garbage that earlier tests left in this process. The finalizer of a gRPC channel,
 # for example, joins a thread that only the parent has, and so blocks the child forever.

@@ -10,6 +10,7 @@ from typing import NamedTuple
 
 from kubus.api.pem import CERTIFICATE, pem_blocks
 
+CA_NAME = "kubus-ca"  # the common name of every cluster's CA
 VERSION_TAG = 0xA0  # of the optional first field
 LONG_LENGTH = 0x80  # with this bit, the other bits of the byte count the bytes of the length
 COMMON_NAME_OID = bytes([0x55, 4, 3])  # 2.5.4.3
@@ -37,6 +38,13 @@ def read_fields(pem: bytes) -> CertificateFields:
         return CertificateFields(names.get(COMMON_NAME_OID, b"").decode(errors="replace"), start, end, key)
     except ValueError as error:
         raise ValueError("its encoding is damaged") from error
+
+
+def is_issued_by_kubus(pem: bytes) -> bool:
+    try:
+        return read_fields(pem).issuer == CA_NAME
+    except ValueError:
+        return False
 
 
 def is_same_ca(first: bytes, second: bytes) -> bool:

@@ -1,6 +1,7 @@
 """The types of the names, paths and durations that commands take. An invalid value is a usage error."""
 
 import math
+import re
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any
@@ -10,6 +11,7 @@ import click
 from kubus.runtime import names
 
 FOREIGN_COMMAND_PARAMETER = "words"  # the command line of another program, which is passed on unchanged
+KUBECTL_VERBS = {"logs": "logs", "restart": "rollout restart", "kill": "delete"}  # by command for actors
 FOREVER_S = 1e9  # about 30 years; it replaces longer times such as `inf`, which a deadline on the bus cannot express
 
 
@@ -24,6 +26,13 @@ class NameType(click.ParamType):
             return self._parse(value)
         except names.InvalidNameError as error:
             self.fail(str(error), param, ctx)
+
+
+class ActorNameType(NameType):
+    def convert(self, value: Any, param: click.Parameter | None, ctx: click.Context | None) -> str:
+        if ctx and (verb := KUBECTL_VERBS.get(ctx.command.name or "")) and re.fullmatch(r"\w[\w.]*/\w[\w.-]*", value):
+            self.fail(f"{value} is an object, and not an actor of Kubus; use `kubectl {verb} {value}`", param, ctx)
+        return super().convert(value, param, ctx)
 
 
 class PathType(click.Path):
@@ -86,5 +95,5 @@ class KubernetesVersionType(click.ParamType):
 ANY_TEXT = click.types.StringParamType()
 KUBERNETES_VERSION = KubernetesVersionType()
 NODE_NAME = NameType(names.parse_node_name)
-ACTOR_NAME = NameType(names.parse_actor_name)
+ACTOR_NAME = ActorNameType(names.parse_actor_name)
 OPTIONAL_PATH = click.Path(readable=False)  # for the flags of kind, in which an empty value selects the default

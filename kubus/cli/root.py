@@ -12,12 +12,19 @@ import click
 
 from kubus import progress
 from kubus.cli import ARGUMENTS_KEY, ROUTER_KEY
-from kubus.cli.overview import COMMAND_GROUPS, COMMANDS, DESCRIPTION, HELP_OPTIONS, OPTIONS, format_help
+from kubus.cli.overview import COMMANDS, DESCRIPTION, HELP_OPTIONS, OPTIONS, format_help
 from kubus.cluster import exits
+from kubus.path_checks import path_exists
+from kubus.runtime.printable import terminal_columns, wrap
 
+PACKAGES = ("lifecycle", "debugging", "nodes", "keys", "program")  # each command is a module in one of them
 # Commands that users know from kind, k3d and minikube. An alias runs its equivalent, and a suggestion only names it.
 ALIASES = {"start": ("up", "--detach"), "stop": ("down",)}
 SUGGESTIONS = {"create": "up", "delete": "down --purge", "get": "list", "load": "image import", "ls": "list"}
+KUBECTL_COMMANDS = frozenset(
+    {"annotate", "apply", "cp", "create", "delete", "describe", "edit", "events", "exec", "explain", "expose", "get"}
+    | {"label", "patch", "port-forward", "rollout", "scale", "set", "top", "wait"}
+)
 
 
 class LazyCommandGroup(click.Group):
@@ -31,9 +38,10 @@ class LazyCommandGroup(click.Group):
             return None
         from kubus.cli.parameter_types import refuse_empty_values
 
-        module = importlib.import_module(f"kubus.cli.{COMMANDS[cmd_name]}.{cmd_name}")
+        package = next(each for each in PACKAGES if path_exists(Path(__file__).parent / each / f"{cmd_name}.py"))
+        module = importlib.import_module(f"kubus.cli.{package}.{cmd_name}")
         command: click.Command = module.command
-        command.short_help = COMMAND_GROUPS[COMMANDS[cmd_name]][1][cmd_name]  # for shell completion
+        command.short_help = COMMANDS[cmd_name]  # for shell completion
         refuse_empty_values(command)
         return command
 
@@ -44,6 +52,11 @@ class LazyCommandGroup(click.Group):
             from kubus.cli.shared_options import fail
 
             fail("interrupted", exits.INTERRUPTED)
+        except click.UsageError as error:
+            if isinstance(error, click.exceptions.NoArgsIsHelpError) or not (columns := terminal_columns(sys.stderr)):
+                raise
+            message = wrap(f"Error: {error.format_message()}", columns).removeprefix("Error:").lstrip(" ")
+            raise click.UsageError(message, error.ctx) from error
 
     def get_help(self, ctx: click.Context) -> str:
         return format_help()
@@ -57,7 +70,12 @@ class LazyCommandGroup(click.Group):
             return super().resolve_command(ctx, args)
         except click.UsageError as error:
             import difflib
+            import shlex
 
+            is_about_cluster = args[0] in SUGGESTIONS and "".join(args[1:2]) in ("", "cluster", "clusters", "--name")
+            if args[0] in KUBECTL_COMMANDS and not is_about_cluster:
+                advice = f"for Kubernetes objects, use `kubectl {shlex.join(args)}`"
+                raise click.UsageError(f"No such command '{args[0]}'; {advice}", ctx) from error
             close = (
                 [SUGGESTIONS[args[0]]] if args[0] in SUGGESTIONS else difflib.get_close_matches(args[0], COMMANDS, 1)
             )
@@ -88,7 +106,6 @@ def _print_version(ctx: click.Context, _: click.Parameter, is_requested: bool) -
 )
 @click.option("--version", is_flag=True, expose_value=False, callback=_print_version, help=OPTIONS["--version"])
 def kubus() -> None:
-    progress.enable(sys.stderr)
-    click.get_current_context().call_on_close(progress.disable)
+    click.get_current_context().with_resource(progress.enabled(sys.stderr))
     if os.environ.get("NO_COLOR"):  # https://no-color.org
         click.get_current_context().color = False

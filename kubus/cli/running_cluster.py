@@ -7,12 +7,12 @@ from contextlib import closing, contextmanager
 from pathlib import Path
 from typing import Any
 
+from kubus import progress
 from kubus.bus.address import ipc_endpoint
 from kubus.bus.blocking import BlockingClient
 from kubus.bus.errors import BusError, RemoteError
 from kubus.cli.shared_options import exit_on_error, fail, require_running_cluster
 from kubus.cluster import exits
-from kubus.cluster.client import method_calls
 from kubus.cluster.client.connection import (
     CONNECTION_ERRORS,
     SyncConnection,
@@ -100,14 +100,6 @@ def fetch_status(blocking: BlockingClient, run_dir: Path, *, memory: bool) -> me
     return response
 
 
-def find_actor(names: list[str], wanted: str) -> str:
-    """Return an actor's full name, given its name or a role that only one actor has. Exit if there is no match."""
-    try:
-        return method_calls.find_actor(names, wanted)
-    except UnknownActorError as error:
-        return fail(error.message)
-
-
 def run_with_api_client[Result](data_dir: Path, work: Callable[[Any], Awaitable[Result]]) -> Result:
     """Call `work` with an administrator's API client for the cluster on `data_dir`, and return its result."""
     if not has_provider(data_dir):
@@ -124,7 +116,8 @@ def run_with_api_client[Result](data_dir: Path, work: Callable[[Any], Awaitable[
             return await work(ApiClient(client, load_actor_directory(data_dir, run_dir).work_of_role("apiserver")))
 
     try:
-        return asyncio.run(call_with_client())
+        with progress.waiting("Waiting for the cluster"):
+            return asyncio.run(call_with_client())
     except (ApiError, BusError) as error:
         fail(error.message, exits.NOT_RUNNING if isinstance(error, NotRunning) else exits.FAILURE)
 
@@ -148,5 +141,5 @@ def run_with_key_client(data_dir: Path, work: Callable[[Any], Awaitable[Any]]) -
                 KeyChangeClient(client, directory, data_dir / "pki", has_remote_processes=elsewhere, holder=holder)
             )
 
-    with exit_on_error(KeyChangeError, OSError):
+    with progress.waiting("Waiting for the API servers and the datastore"), exit_on_error(KeyChangeError, OSError):
         asyncio.run(call_with_client())

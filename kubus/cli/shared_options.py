@@ -2,6 +2,7 @@
 
 import functools
 import os
+import sys
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
@@ -16,7 +17,7 @@ from kubus.cluster import exits, named_clusters
 from kubus.path_checks import is_directory
 from kubus.runtime import release
 from kubus.runtime.names import InvalidNameError
-from kubus.runtime.printable import printable_lines
+from kubus.runtime.printable import printable_lines, terminal_columns, wrap
 from kubus.runtime.supervisor.datadir import ROOTLESS_DIR, DataDirError, default_data_dir, has_provider, lock_holder_pid
 from kubus.runtime.system.user_namespace import is_rootless
 
@@ -44,7 +45,7 @@ def data_dir_option[Function: Callable[..., Any]](function: Function) -> Functio
         is_eager=True,
         expose_value=False,
         callback=_store_cluster_name,
-        help="Name of the cluster, as an alternative to --data-dir.",
+        help="Name of the cluster. Default: that of kubectl's current context, else `default`.",
     )(function)
     return click.option(
         "--data-dir",
@@ -53,15 +54,17 @@ def data_dir_option[Function: Callable[..., Any]](function: Function) -> Functio
         envvar="KUBUS_DATA_DIR",
         show_envvar=True,
         callback=_select_data_dir,
-        help="Directory for the cluster's data. Default: /var/lib/kubus for root, else ~/.local/share/kubus.",
+        help="The cluster's data directory, as an alternative to --name.",
     )(function)
 
 
 def _in_containers_if_any[Function: Callable[..., Any]](function: Function) -> Function:
     @functools.wraps(function)
     def route_and_run(*arguments: Any, **options: Any) -> Any:
+        context = click.get_current_context()
+        if _is_unselected(context):
+            options["data_dir"] = context.params["data_dir"] = _follow_kubectl(context, options["data_dir"])
         if has_provider(options["data_dir"]):
-            context = click.get_current_context()
             context.meta[ROUTER_KEY](context, options["data_dir"])
         else:
             _warn_if_package_was_replaced(options["data_dir"])
@@ -93,12 +96,12 @@ def _store_cluster_name(context: click.Context, _: click.Parameter, name: str | 
 
 
 def _select_data_dir(context: click.Context, _: click.Parameter, data_dir: Path) -> Path:
-    """Return the data directory that the options select. Exit if only a newer release can open it.
+    """Return the data directory that the options select.
 
     Options take precedence over variables. $KUBUS_DATA_DIR takes precedence over $KUBUS_NAME, because the pytest plugin
     selects its temporary cluster with that variable before it purges the cluster.
     """
-    if context.resilient_parsing:
+    if context.resilient_parsing or _is_unselected(context):
         return data_dir
     name, source = context.meta[NAME_KEY], context.get_parameter_source("data_dir")
     has_name_option = context.get_parameter_source(NAME_KEY) is ParameterSource.COMMANDLINE
@@ -107,17 +110,43 @@ def _select_data_dir(context: click.Context, _: click.Parameter, data_dir: Path)
     try:
         if name is not None and (has_name_option or source is ParameterSource.DEFAULT):
             data_dir = named_clusters.data_dir_for(name)
-        if ".." in data_dir.parts:  # after a symbolic link, it has different meanings for Python and for the kernel
-            data_dir = Path(os.path.realpath(data_dir))
-        if blocking := next(filter(os.path.isfile, (data_dir, *data_dir.parents)), None):
-            fail(f"data directory {data_dir}: {blocking} is not a directory")
-        context.meta[DATA_DIR_KEY] = data_dir.absolute()
-        release.check_data_dir(data_dir)
     except InvalidNameError as error:
         raise click.UsageError(str(error), context) from error
-    except release.IncompatibleDataError as error:
-        fail(str(error))
+    return _open_data_dir(context, data_dir)
+
+
+def _is_unselected(context: click.Context) -> bool:
+    return context.meta.get(NAME_KEY) is None and context.get_parameter_source("data_dir") is ParameterSource.DEFAULT
+
+
+def _follow_kubectl(context: click.Context, default: Path) -> Path:
+    from kubus.cli.kubectl_context import AmbiguousClusterError, choose_data_dir
+
+    given = {name for name in context.params if context.get_parameter_source(name) is ParameterSource.COMMANDLINE}
+    with exit_on_error(AmbiguousClusterError, status=exits.USAGE):
+        data_dir, note = choose_data_dir(command_name(context), given, default)
+    if note:
+        echo(printable_lines(note), err=True, dim=True)
+    return _open_data_dir(context, data_dir)
+
+
+def _open_data_dir(context: click.Context, data_dir: Path) -> Path:
+    """Make it the cluster of the command's messages. Exit if only a newer release can open it."""
+    if ".." in data_dir.parts:  # after a symbolic link, it has different meanings for Python and for the kernel
+        data_dir = Path(os.path.realpath(data_dir))
+    if blocking := next(filter(os.path.isfile, (data_dir, *data_dir.parents)), None):
+        fail(f"data directory {data_dir}: {blocking} is not a directory")
+    context.meta[DATA_DIR_KEY] = data_dir.absolute()
+    with exit_on_error(release.IncompatibleDataError):
+        release.check_data_dir(data_dir)
     return data_dir
+
+
+def command_name(context: click.Context) -> str:
+    """Return a name such as "snapshot save", also if the user typed an alias."""
+    if context.parent is None:
+        return ""
+    return f"{command_name(context.parent)} {context.command.name}".strip()
 
 
 def is_rootless_data_dir(data_dir: Path) -> bool:
@@ -249,7 +278,12 @@ def echo(message: object = "", **options: Any) -> None:
 
     The options are those of `click.secho`.
     """
-    echo_data(with_selected_cluster(str(message)), **options)
+    echo_wrapped(with_selected_cluster(str(message)), **options)
+
+
+def echo_wrapped(text: str, **options: Any) -> None:
+    """Print text in which a terminal must not break a word."""
+    echo_data(wrap(text, terminal_columns(sys.stderr if options.get("err") else sys.stdout)), **options)
 
 
 def with_selected_cluster(value: Any) -> Any:
@@ -294,7 +328,12 @@ def exit_if_excluded(data_dir: Path) -> None:
     if not message and has_roster(config):
         from kubus.cluster.control_plane.roster_store import exclusion_message
 
-        message = exclusion_message(data_dir, local_nodes(config, recorded_local_nodes(data_dir)))
+        nodes = local_nodes(config, recorded_local_nodes(data_dir))
+        message = exclusion_message(data_dir, nodes)
+        if not message and not any("state" in node.roles for node in nodes.values()) and not lock_holder_pid(data_dir):
+            from kubus.cluster.nodes.rejection import describe_rejection
+
+            message = describe_rejection(data_dir, nodes)
     if message:
         fail(message, exits.NOT_RUNNING)
 

@@ -8,6 +8,7 @@ import contextlib
 import os
 import zlib
 from pathlib import Path
+from typing import NamedTuple
 
 from kubus.path_checks import path_exists
 from kubus.runtime.advice import address_commands, data_dir_selection
@@ -18,6 +19,11 @@ from kubus.runtime.system.ownership import is_data_dir
 CLUSTERS_DIRECTORY = "kubus-clusters"
 DEFAULT_NAME = "default"  # the name of the cluster in the default data directory
 SELECTING_VARIABLES = ("KUBUS_DATA_DIR", "KUBUS_NAME")
+
+
+class KubectlCluster(NamedTuple):
+    context: str
+    data_dir: Path | None  # None if the cluster was deleted, is another user's or machine's, or has no name
 
 
 def clusters_directory() -> Path:
@@ -55,6 +61,47 @@ def find_clusters() -> dict[str, Path]:
     return {name: path for name, path in candidates.items() if is_data_dir(path)}
 
 
+def find_kubectl_cluster() -> KubectlCluster | None:
+    """Return the cluster of kubectl's current context, if Kubus has created that cluster.
+
+    The CA identifies it, because contexts get renamed and copied. A restored cluster has the CA of its original, but
+    another address. The data directory of a cluster without a name is found only if kubectl reads the file in it.
+    """
+    from kubus.api.certificate_fields import is_issued_by_kubus, is_same_ca
+    from kubus.runtime.user_files.current_context import find_current_context
+
+    if (context := find_current_context()) is None or not is_issued_by_kubus(context.authority):
+        return None
+    source = Path(os.path.realpath(context.source))  # DATA/kubeconfig is a link into a subdirectory
+    clusters = {Path(os.path.realpath(path)): path for path in reversed(find_clusters().values())}
+    around = [clusters.get(path, path) for path in source.parents[:2] if is_data_dir(path)]
+    same = [
+        path
+        for path in (*around, *reversed(clusters.values()))
+        if is_same_ca(context.authority, _read_own_file(path, "pki/ca.crt"))
+    ]
+    server = f"server: {context.server}\n".encode()
+    found = max(same, key=lambda path: server in _read_own_file(path, "kubeconfig"), default=None)
+    return KubectlCluster(context.name, found)
+
+
+def implied_data_dir() -> Path:
+    """Return the data directory that the variables select, or else kubectl. Raises InvalidNameError."""
+    if data_dir := os.environ.get("KUBUS_DATA_DIR"):
+        return Path(data_dir)
+    if name := os.environ.get("KUBUS_NAME"):
+        return data_dir_for(name)
+    return found.data_dir if (found := find_kubectl_cluster()) and found.data_dir else default_data_dir()
+
+
+def _read_own_file(data_dir: Path, name: str) -> bytes:
+    """Return nothing for another user's cluster, to which `sudo -E` must not lead root."""
+    try:
+        return (data_dir / name).read_bytes() if data_dir.stat().st_uid == os.geteuid() else b""
+    except OSError:  # a worker has no kubeconfig, and a purge may be running
+        return b""
+
+
 def describe_unknown_name(data_dir: Path) -> str:
     """Return the end of an error message if the selected name may be a mistyped one, or an empty string."""
     if (name := cluster_name(data_dir)) and not os.path.exists(data_dir) and (others := find_clusters()):
@@ -90,13 +137,15 @@ def address_cluster(message: str, data_dir: Path) -> str:
         return message
     data_dir = Path(os.path.abspath(data_dir))
     kubeconfig = data_dir / "kubeconfig"
-    return address_commands(message, _selection(data_dir), kubeconfig if os.path.exists(kubeconfig) else None)
+    return address_commands(message, selection_of(data_dir), kubeconfig if os.path.exists(kubeconfig) else None)
 
 
-def _selection(data_dir: Path) -> str:
+def selection_of(data_dir: Path) -> str:
     """Return the shortest options that select a cluster, even if a variable was set for the current command only."""
     if data_dir == default_data_dir():
-        return f"--name {DEFAULT_NAME}" if any(map(os.environ.get, SELECTING_VARIABLES)) else ""
+        has_variable = any(map(os.environ.get, SELECTING_VARIABLES))
+        is_implied = not has_variable and ((found := find_kubectl_cluster()) is None or found.data_dir == data_dir)
+        return "" if is_implied else f"--name {DEFAULT_NAME}"
     with contextlib.suppress(InvalidNameError):
         if data_dir_for(data_dir.name) == data_dir:
             return f"--name {data_dir.name}"

@@ -11,6 +11,7 @@ controllers                what a controller reports: refused requests and lost 
 waits                      what a controller waits for
 pods, scheduling           the rules for a Pod and its node
 containers, probes         the rules for a container, including the evidence that it stays up
+images                     what a node has in place of an image that cannot be pulled
 references                 the rules for the ConfigMaps, Secrets and claims that a Pod needs
 observations               what a Pod's kubelet has seen: steps, probe results, sockets and limits
 traffic, policies          follows a failing program's packets and lookups to a NetworkPolicy or a Service
@@ -21,6 +22,7 @@ reader, listings           fetches facts and logs from the API server, or takes 
 problems, drops            lists everything that does not work, and the Ready Pods whose packets are dropped
 custom_actors              lists the custom actors that keep crashing, or whose reconcile keeps raising
 port_conflicts             lists the Services and Pods that have lost a port to a program or another cluster
+inspections                asks an actor for its state, and reports its silence
 redaction, secret_values   keep the values of Secrets out of diagnoses and reports
 secret_versions            the values that Secrets no longer have
 """

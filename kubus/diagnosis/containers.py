@@ -22,6 +22,7 @@ from kubus.diagnosis.facts import (
     namespace_of,
     seconds_of,
 )
+from kubus.diagnosis.images import describe_similar_images
 from kubus.diagnosis.model import (
     Cause,
     ContainerLog,
@@ -124,7 +125,8 @@ class ContainerCheck:
         if "Image" in str(reason):  # the message of a back-off can omit the registry's error
             notice = latest_notice(self.pod, self.spec["name"], "Failed to pull", self.facts)
             message = notice.message if notice else waiting.get("message")
-            return failed(self.pod, joined(f"{self._title} cannot get the image {self.spec['image']}", reason, message))
+            text = joined(f"{self._title} cannot get the image {self.spec['image']}", reason, message)
+            return amended(failed(self.pod, text), describe_similar_images(self.pod, self.spec, self.facts))
         return failed(self.pod, joined(f"{self._title} cannot start", reason, waiting.get("message")))
 
     def find_symptoms(self) -> Iterator[Diagnosis]:

@@ -7,17 +7,14 @@ import msgspec
 
 from kubus.api.client import ApiClient
 from kubus.api.errors import ApiError
-from kubus.bus import BusError
-from kubus.cluster.client.actor_problems import BUILT_IN_ROLES, HEALTH_TIMEOUT_S, MAX_CRASHES
-from kubus.cluster.client.machine import SERVING, Machine, MachineStatus
-from kubus.diagnosis.model import Cause, Diagnosis, Health
+from kubus.cluster.client.actor_problems import BUILT_IN_ROLES, MAX_CRASHES
+from kubus.cluster.client.machine import Machine, MachineStatus
+from kubus.diagnosis.inspections import EXPECTED_TO_RESPOND, actor_problem, inspect_actor, silent_actor
 from kubus.diagnosis.problems import Problem
 from kubus.diagnosis.reader import describe_unredacted, read_redactor
-from kubus.runtime.messages import InspectRequest
 from kubus.runtime.own_methods import WORK_REPORT_KEY, WorkReport
 from kubus.runtime.supervisor.messages import ChildStatus
 
-RESOURCE = "actor"
 RECOVERED_UPTIME_S = 10.0  # an actor in a crash loop serves briefly after each restart
 
 
@@ -32,30 +29,25 @@ async def find_failing_actors(
         if actor.role not in BUILT_IN_ROLES
     }
     failures = dict(zip(checks, await asyncio.gather(*checks.values()), strict=True))
+    silent = [silent_actor(name, "its failures") for name, text in failures.items() if text is None]
     if not any(failures.values()):
-        return []
+        return silent
     try:
         redactor = await read_redactor(api)
         texts = {name: redactor.redact(text) for name, text in failures.items() if text}
     except ApiError as error:
         texts = {name: describe_unredacted(error) for name, text in failures.items() if text}
-    return [
-        Problem(RESOURCE, "", name, Diagnosis(Health.FAILED, (Cause(f"Actor {name}", text),)))
-        for name, text in texts.items()
-    ]
+    return [actor_problem(name, text) for name, text in texts.items()] + silent
 
 
-async def _find_failure(machine: Machine, actor: ChildStatus, namespace: str | None) -> str:
+async def _find_failure(machine: Machine, actor: ChildStatus, namespace: str | None) -> str | None:
+    """Return None if the actor does not respond."""
     is_crashing = actor.last_failure and actor.restarts >= MAX_CRASHES and actor.uptime_s < RECOVERED_UPTIME_S
     if not namespace and (actor.health == "failed" or (is_crashing and actor.health != "stopped")):
         return f"it keeps crashing: {actor.last_failure or actor.reason}"
-    if actor.health != SERVING:
+    if actor.health not in EXPECTED_TO_RESPOND:
         return ""
-    try:
-        reply = await machine.client.request(
-            machine.endpoint_of(actor.name), InspectRequest(), timeout_s=HEALTH_TIMEOUT_S
-        )
-    except BusError:  # the supervisor's health checks report an actor that does not respond
-        return ""
-    failures = msgspec.convert(reply.state.get(WORK_REPORT_KEY, {}), WorkReport).lasting_failures
+    if (state := await inspect_actor(machine, actor.name)) is None:
+        return None
+    failures = msgspec.convert(state.get(WORK_REPORT_KEY, {}), WorkReport).lasting_failures
     return failures.get(namespace, "") if namespace else next(iter(failures.values()), "")

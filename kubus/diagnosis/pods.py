@@ -18,6 +18,7 @@ from kubus.api.objects.pods import (
 from kubus.api.pod_reports import StepName
 from kubus.diagnosis.containers import LOOP_RESTARTS, WARM_UP_S, can_exit, container_checks
 from kubus.diagnosis.facts import GRACE_S, RUNNING_PODS, SLOW_START_S, Facts, namespace_of
+from kubus.diagnosis.images import describe_similar_images
 from kubus.diagnosis.model import (
     Cause,
     Diagnosis,
@@ -161,6 +162,9 @@ def _explain_step(pod: Pod, facts: Facts) -> Diagnosis | None:
     if step is None:
         return None
     waited_s, text = facts.now_s - step.began_s, describe_step(step, pod)
+    for container in init_and_regular_containers(pod["spec"]) if step.name == StepName.IMAGE else ():
+        if container["name"] == step.container and (similar := describe_similar_images(pod, container, facts)):
+            text += f"; {similar}"
     if step.name != StepName.POST_START:
         warnings = [each.message for each in report_of(pod, facts).notices[:1] if each.is_warning]
         return failed(pod, joined(text, *warnings[:1]), when=bool(warnings) and facts.is_overdue(pod))

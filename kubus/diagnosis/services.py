@@ -137,6 +137,11 @@ def _targets(ports: Sequence[ServicePort], pod: Pod) -> list[tuple[int, str]]:
     return [(number, port["protocol"]) for port in ports if (number := _target_of(port, pod))]
 
 
+def _declares(pod: Pod, number: int, protocol: str) -> bool:
+    ports = (port for each in long_running_containers(pod["spec"]) for port in each.get("ports") or ())
+    return any((port["containerPort"], port.get("protocol", "TCP")) == (number, protocol) for port in ports)
+
+
 def undeclared_port_name(ports: Sequence[ServicePort], pods: Sequence[Pod]) -> str:
     if not (wrong := next((port for port in ports if not any(_target_of(port, pod) for pod in pods)), None)):
         return ""
@@ -163,8 +168,11 @@ def closed_ports(service: Service, ports: Sequence[ServicePort], facts: Facts) -
             continue
         if all(reasons := [describe_closed_port(pod, report.now, *target) for target in targets]):
             age_s = facts.age_s((condition_of(pod, "Ready") or {}).get("lastTransitionTime"))
-            is_up = open_ports(pod, report.now) or any(each.port == targets[0][0] for each in report.now.listeners)
-            problem = failed(pod, reasons[0], when=age_s > (GRACE_S if is_up else WARM_UP_S))
+            is_misbound = any(each.port == targets[0][0] for each in report.now.listeners)
+            is_up = is_misbound or open_ports(pod, report.now)
+            # A program that serves one port may still open another, but only one that its Pod declares is expected.
+            is_mistaken = is_misbound or (is_up and not any(_declares(pod, *target) for target in targets))
+            problem = failed(pod, reasons[0], when=bool(is_mistaken) or age_s > (GRACE_S if is_up else WARM_UP_S))
             problems.append(problem if is_up else dataclasses.replace(problem, log=main_log(pod)))
     if not problems:
         return None

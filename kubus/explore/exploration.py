@@ -14,6 +14,7 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
+from kubus import progress
 from kubus.api.errors import ApiError
 from kubus.explore import causes, excuses, health, timers, variation
 from kubus.explore.advice import advise
@@ -44,7 +45,7 @@ from kubus.explore.reference import RunResult
 from kubus.explore.report import FaultVerdict, Outcome, Report, timeline_of
 from kubus.explore.run import FaultRun
 from kubus.explore.scenario import CancelledError, ExplorationError, OperatorError, Scenario, StepFailedError, Variant
-from kubus.explore.schedule import CHANGES, Phase, Schedule, format_duration
+from kubus.explore.schedule import CHANGES, Phase, Schedule
 from kubus.explore.states import Difference
 from kubus.explore.testbed import Testbed
 from kubus.explore.updates import DirectCreation, comparable_faults, find_refusal, is_unusable
@@ -85,7 +86,7 @@ class _FieldSelection:
 class Exploration:
     """`cluster` is either a running cluster, or a function that starts one for each job.
 
-    `on_progress` receives results and warnings. `on_status` periodically receives a line about the remaining work.
+    `on_progress` receives results and warnings.
     An exploration that ends early saves its results in `journal_file`, from which the next one continues.
     """
 
@@ -96,8 +97,7 @@ class Exploration:
         cluster: ResettableCluster | Callable[[], ResettableCluster],
         options: Options,
         replay_command: Callable[[str], str],
-        on_progress: Callable[[Outcome | str], None] = lambda progress: None,
-        on_status: Callable[[str], None] = lambda status: None,
+        on_progress: Callable[[Outcome | str], None] = lambda outcome: None,
         journal_file: Path | None = None,
     ) -> None:
         self._scenario = scenario
@@ -123,7 +123,8 @@ class Exploration:
         self._cases = self._baseline.cases
         self._waits = timers.RepairWaits(options.patience_s, options.least_patience_s)
         size = options.jobs + options.spare_jobs
-        self._pool = WorkerPool(size, self._create_testbed, self._cancelled, partial(self._tick, on_status))
+        self._pool = WorkerPool(size, self._create_testbed, self._cancelled, self._tick)
+        self._shown = progress.Phases()
         self._report_lock = threading.Lock()
         self._accepted = {
             causes.parse_cause(name) if name.startswith(causes.PREFIX) else str(parse_fault(name, len(scenario.steps)))
@@ -138,6 +139,7 @@ class Exploration:
         """Raises ExplorationError, BusError or ResetTimeoutError."""
         if self._variants:
             self._on_progress(f"Fields to change: {', '.join(variant.field for variant in self._variants)}.")
+        self._shown.begin("Exploring")
         try:
             with contextlib.suppress(CancelledError):  # by the budget, or by the first finding
                 self._explore()
@@ -151,7 +153,9 @@ class Exploration:
             self.report.doubts, self.report.log = [str(error)], error.output
             self.report.advice = advise([], [], self._scenario, error.output)
         finally:
-            self._pool.close()
+            self._shown.current.detail = ""
+            with self._shown, progress.waiting("Removing the temporary clusters"):
+                self._pool.close()
             if self._journal_file:
                 is_decided = self._options.fail_fast and self.report.findings
                 self._journal.close(self._journal_file, self._on_progress, keep=self._has_work_left and not is_decided)
@@ -161,8 +165,8 @@ class Exploration:
     def _has_work_left(self) -> bool:
         return self._phase.done < self._phase.total or self._phase.name != TRYING_FAULTS
 
-    def _tick(self, on_status: Callable[[str], None]) -> None:
-        on_status(f"After {format_duration(time.monotonic() - self._began)}: {self._phase.describe(time.monotonic())}.")
+    def _tick(self) -> None:
+        self._shown.current.detail = self._phase.describe(time.monotonic())
 
     def _create_testbed(self, worker: Worker) -> Testbed:
         if isinstance(self._cluster, ResettableCluster):

@@ -11,6 +11,7 @@ from typing import Any
 
 import msgspec
 
+from kubus import progress
 from kubus.actors.kubelet.messages import ExecResponse
 from kubus.api.config import ClusterConfig
 from kubus.api.meta import Object, key_of
@@ -142,14 +143,15 @@ def explore_in_test(
     adapted = adapt_config(config, operator, disable_controllers)
     test = os.environ.get("PYTEST_CURRENT_TEST", "").rpartition(" (")[0]
     is_suitable = adapted == config and chosen.jobs == 1 and not install
-    report = Exploration(
+    exploration = Exploration(
         complete_scenario(actions, operator, samples, changes),
         operator,
         cluster if is_suitable else lambda: start_cluster(adapted, real=cluster.real and not install),
         chosen,
         lambda fault: f"KUBUS_EXPLORE_REPLAY={shlex.quote(fault)} pytest {shlex.quote(test)}",
-        on_status=lambda status: print(status, file=sys.stderr),
-    ).run()
+    )
+    with progress.enabled(sys.stderr):
+        report = exploration.run()
     if report.conduct is None and not report.is_cut_short:  # the operator has not got through the scenario
         raise ExplorationError(str(report))
     if not report.verdict.passed and raise_on_finding:

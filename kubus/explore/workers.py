@@ -12,7 +12,7 @@ from kubus.explore.testbed import Testbed
 from kubus.harness.cluster import ResettableCluster
 from kubus.runtime.system.capacity import available_memory_bytes
 
-FIRST_TICK_S, TICK_PERIOD_S = 3.0, 15.0  # early enough to show a sign of life, and rare enough for the log of a CI job
+TICK_PERIOD_S = 1.0
 CLUSTER_BYTES, OPERATOR_BYTES = 350 << 20, 200 << 20  # of one job; the second is a guess until an operator has run
 
 
@@ -71,7 +71,7 @@ class WorkerPool:
         self.fit_into_memory(OPERATOR_BYTES)
         self._cancelled = cancelled
         self._on_tick = on_tick
-        self._next_tick = time.monotonic() + FIRST_TICK_S
+        self._next_tick = time.monotonic()
 
     def fit_into_memory(self, operator_bytes: int) -> None:
         self.workers = self._all[: max(1, self._memory_bytes // (CLUSTER_BYTES + operator_bytes))]

@@ -28,6 +28,7 @@ from kubus.harness.guardian import PYTHON_MODULE, Guardian
 from kubus.kind import SUITE_VARIABLE
 from kubus.kind.script import script
 from kubus.path_checks import path_exists
+from kubus.progress import QUIET_WAITS_VARIABLE
 from kubus.runtime.system import deletion
 
 KUBUS = (*PYTHON_MODULE, "kubus.cli.main")
@@ -68,7 +69,7 @@ class SuiteCluster:
         self.scratch_dir.mkdir(0o700, exist_ok=running is not None)
         self.kubeconfig = self.data_dir / "kubeconfig"
         self._pid = os.getpid()
-        self._environment = os.environ | {"KUBUS_DATA_DIR": str(self.data_dir)}
+        self._environment = os.environ | {"KUBUS_DATA_DIR": str(self.data_dir), QUIET_WAITS_VARIABLE: "1"}
         removal = [*PYTHON_MODULE, __name__, str(self.data_dir), str(self.scratch_dir)]
         self._guardian = None if running else Guardian(removal, environment=self._environment)
         self._redirection: Redirection | None = None
@@ -196,7 +197,7 @@ def save_artifacts(data_dir: Path, directory: Path) -> str:
 
 def _output_of(data_dir: Path, *command: str) -> str:
     """A failed test's mock of `subprocess.Popen` is still active, but misses the imported name."""
-    environment = os.environ | {"KUBUS_DATA_DIR": str(data_dir)}
+    environment = os.environ | {"KUBUS_DATA_DIR": str(data_dir), QUIET_WAITS_VARIABLE: "1"}
     with Popen(command, env=environment, stdin=DEVNULL, stdout=PIPE, stderr=STDOUT) as process:
         try:
             return process.communicate(timeout=REPORT_TIMEOUT_S)[0].decode(errors="replace").strip()

@@ -6,6 +6,7 @@ import subprocess
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 
+from kubus import progress
 from kubus.images.stale_builds import scratch_directory
 from kubus.kind import KindError
 from kubus.node.images.image_names import is_valid_reference, with_default_tag
@@ -29,7 +30,7 @@ def saved_images(names: Sequence[str], data_dir: Path) -> Iterator[list[Path]]:
         for name, archive in archives.items():
             if not is_valid_reference(name):
                 raise KindError(f"{name!r} is not a valid image name")
-            with archive.open("wb") as output:
+            with progress.waiting(f"Waiting for {name} to be saved"), archive.open("wb") as output:
                 command = [program, "save", with_default_tag(name)]
                 done = subprocess.run(command, stdin=subprocess.DEVNULL, stdout=output, stderr=subprocess.PIPE)
             if done.returncode:

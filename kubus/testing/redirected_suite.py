@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Any, NoReturn
 
 import pytest
 
+from kubus import progress
 from kubus.cluster import exits
 from kubus.cluster.redirection import variables
 from kubus.cluster.redirection.redirection import HIDING_VARIABLE, Launch, OtherClusterError, Scope
@@ -19,7 +20,8 @@ from kubus.harness.suite import (
     mark_as_used,
     surrounding_run,
 )
-from kubus.testing import options, process_redirection, restart
+from kubus.runtime.printable import terminal_columns, wrap
+from kubus.testing import options, process_redirection, restart, terminal
 
 if TYPE_CHECKING:
     from kubus.api.config import ClusterConfig
@@ -59,7 +61,8 @@ class RedirectedSuite:
         elif not self._is_part_of_run:
             if not (can_restart := restart.can_restart(config)) and run is None:
                 self._refuse_named_kubeconfigs()
-            self._start_cluster()
+            with terminal.waiting(config, "starting a temporary cluster"):
+                self._start_cluster()
             if run and not options.is_worker():
                 mark_as_used(run)  # this process gives the verdict
             if can_restart:
@@ -171,11 +174,14 @@ class RedirectedSuite:
             self.notices += [line for line in notices if line != describe_simulation(simulated)]
 
     def _remove_cluster(self) -> None:
-        if error := self.cluster.close():
-            print(f"kubus: {error}", file=sys.stderr)
         sys.stdout.flush()  # these lines follow pytest's summary
-        for line in dict.fromkeys(self._last_lines):
-            print(f"kubus: {line}", file=sys.stderr)
+        with (
+            progress.enabled(None if options.is_worker() else sys.stderr),
+            progress.waiting("kubus: removing the cluster"),
+        ):
+            error = self.cluster.close()
+        for line in filter(None, dict.fromkeys([error, *self._last_lines])):
+            print(wrap(f"kubus: {line}", terminal_columns(sys.stderr)), file=sys.stderr)
 
 
 def _encode_config(config: ClusterConfig) -> bytes:

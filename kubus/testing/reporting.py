@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from kubus.testing import options
+from kubus.testing import options, terminal
 from kubus.testing.resets import ClusterManager, uses_cluster
 from kubus.testing.tracebacks import hide_kubus_frames
 
@@ -46,7 +46,7 @@ class Reporter:
         if options.explain_broken_installation("kubus.testing.cluster") or self._clusters.running_data_dir:
             return []
         self._printed.add(nodes := options.predict_nodes(self._config))
-        return [f"kubus: {nodes}"] if nodes else []
+        return [terminal.wrapped(self._config, f"kubus: {nodes}")] if nodes else []
 
     @pytest.hookimpl(hookwrapper=True, tryfirst=True)
     def pytest_runtest_makereport(self, item: pytest.Item, call: Any) -> Generator[None, Any]:
@@ -62,7 +62,8 @@ class Reporter:
             return
         nodes = report.kubus_nodes = self._clusters.nodes
         if report.failed:
-            parts = (nodes and f"The cluster has {nodes}.", cluster.picture())
+            with terminal.waiting(self._config, "examining the cluster"):
+                parts = (nodes and f"The cluster has {nodes}.", cluster.picture())
             report.sections.append(("the cluster", "\n\n".join(filter(None, parts))))
 
     def pytest_runtest_logreport(self, report: pytest.TestReport) -> None:
@@ -99,20 +100,23 @@ class Reporter:
             return [f"The cluster was examined only for the first {MAX_EXAMINED_FAILURES} failures."]
         lines = []
         if self._suite:
-            report.sections.append(("kubus problems", self._suite.cluster.describe_problems()))
+            with terminal.waiting(self._config, "examining the cluster"):
+                problems = self._suite.cluster.describe_problems()
+            report.sections.append(("kubus problems", terminal.wrapped(self._config, problems)))
         if directory:
             name = re.sub(r"[^\w.]+", "-", report.nodeid, flags=re.ASCII)[-MAX_DIRECTORY_NAME:].strip("-.")
             target = self._config.invocation_params.dir / directory / name
-            if self._suite:
-                lines.append(self._suite.cluster.save_artifacts(target))
-            elif cluster:
-                lines.append(save_artifacts(cluster.data_dir, target))
+            with terminal.waiting(self._config, "saving the cluster's logs and objects"):
+                if self._suite:
+                    lines.append(self._suite.cluster.save_artifacts(target))
+                elif cluster:
+                    lines.append(save_artifacts(cluster.data_dir, target))
         if self._suite and options.option(self._config, "kubus_keep"):
             lines.append(self._suite.cluster.keep())
         return lines
 
     def _print_once(self, line: str) -> None:
-        if line not in self._printed and (terminal := self._config.pluginmanager.get_plugin("terminalreporter")):
+        if line not in self._printed and (reporter := self._config.pluginmanager.get_plugin("terminalreporter")):
             self._printed.add(line)
-            terminal.write_line(f"kubus: {line}")
-            terminal.flush()
+            reporter.write_line(terminal.wrapped(self._config, f"kubus: {line}"))
+            reporter.flush()

@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from kubus.testing import options
+from kubus.testing import options, terminal
 from kubus.testing.process_redirection import FixtureRedirection
 
 if TYPE_CHECKING:
@@ -89,7 +89,8 @@ class ClusterManager:
         cluster, self.cluster = self.cluster, None
         self._is_shared, self._needs_reset, self._reset_error = self.is_attached, False, ""
         if cluster is not None:
-            cluster.end()
+            with terminal.waiting(self._config, "removing the test cluster"):
+                cluster.end()
 
     def pytest_collection_finish(self, session: pytest.Session) -> None:
         """Refuse before any test runs. A worker reports the refusal for each test instead."""
@@ -158,7 +159,7 @@ class ClusterManager:
             if self.cluster is None:
                 self._provide_cluster()
             elif self._needs_reset:
-                self.cluster.clean()
+                self._clean(self.cluster)
             else:
                 self.cluster.keep()
                 self.cluster._mark_start_of_test()
@@ -170,7 +171,7 @@ class ClusterManager:
     def _allow_lasting_changes(self) -> None:
         if self.cluster and self._is_shared and self._needs_reset and not (self._is_ending or self._reset_error):
             with self._recording_errors():
-                self.cluster.clean()
+                self._clean(self.cluster)
             self._needs_reset = False
 
     @contextlib.contextmanager
@@ -184,9 +185,13 @@ class ClusterManager:
         except (ResetTimeoutError, BusError) as error:
             self._reset_error = str(error) or type(error).__name__
 
+    def _clean(self, cluster: Cluster) -> None:
+        with terminal.waiting(self._config, "deleting the objects of the last test"):
+            cluster.clean()
+
     def _reset_or_stop(self, cluster: Cluster) -> None:
         with self._recording_errors():
-            cluster.clean()
+            self._clean(cluster)
         self._needs_reset = False
         if error := self._reset_error:
             self.stop_cluster()
@@ -219,7 +224,8 @@ class ClusterManager:
         config, version = self._config, self.kubernetes_version
         try:
             nodes, path = options.node_type(config), options.cluster_config_path(config)
-            cluster = start_on_chosen_nodes(Cluster, nodes, path, root=config.rootpath, kubernetes_version=version)
+            with terminal.waiting(config, "starting the test cluster"):
+                cluster = start_on_chosen_nodes(Cluster, nodes, path, root=config.rootpath, kubernetes_version=version)
         except NodesUnavailableError as error:
             fault = options.explain_unavailable_nodes(nodes, error)
         except (pytest.UsageError, ConfigError, CommandFailedError) as error:

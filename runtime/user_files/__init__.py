@@ -6,5 +6,6 @@ files       finding files, reading them within a size limit, and decoding their 
 syntax      parsing YAML and JSON into nodes, within limits on depth and alias expansion
 scalars     which unquoted values are booleans, numbers or null
 documents   converting nodes into JSON values with line numbers; the entry point for most callers
+current_context  finding the cluster of kubectl's current context
 writing     writing YAML in which strings remain strings
 """

@@ -24,10 +24,10 @@ class Screen(io.StringIO):
 
     def lines(self) -> list[str]:
         """Return what a terminal shows, after the erasures."""
-        first, *parts = re.split(r"\r\x1b\[(\d+)A\x1b\[J", re.sub(r"\x1b\[[\d;]*m", "", self.getvalue()))
+        first, *parts = re.split(r"\r((?:\x1b\[2K\x1b\[A)+)\x1b\[2K", re.sub(r"\x1b\[[\d;]*m", "", self.getvalue()))
         lines = first.splitlines()
         for erased, text in zip(parts[::2], parts[1::2], strict=True):
-            lines[-int(erased) :] = text.splitlines()
+            lines[-erased.count("A") :] = text.splitlines()
         return [line.rstrip() for line in lines]
 
 
@@ -36,8 +36,9 @@ def short_delays(monkeypatch):
     monkeypatch.setattr(progress, "TICK_S", 0.005)
     monkeypatch.setattr(os, "get_terminal_size", lambda *_: os.terminal_size((COLUMNS, 24)))
     monkeypatch.setenv("TERM", "xterm")
+    monkeypatch.delenv(progress.QUIET_WAITS_VARIABLE)
     yield
-    progress.disable()
+    progress.enable(None)
 
 
 def test_a_library_is_silent(capsys):
@@ -93,6 +94,9 @@ def test_a_terminal_shows_unfinished_work_below_other_output(monkeypatch):
         ("please run `kubus down` now", "please run\n`kubus down` now"),
         ("    see /a/path/of/19/bytes", "    see\n/a/path/of/19/bytes"),
         ("`kubus down --purge --name blog`", "`kubus down --purge --name blog`"),
+        ("  kubus down --data-dir /x", "  kubus down        --data-dir /x"),
+        ("\x1b[1mfits without codes\x1b[0m", "\x1b[1mfits without codes\x1b[0m"),
+        ("w1  ok  runs three Pods now", "w1  ok  runs three\n        Pods now"),
         ("`kubus down --data-dir /x`", "`kubus down         --data-dir /x`"),
     ],
 )

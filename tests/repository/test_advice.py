@@ -14,6 +14,9 @@ ONE_MACHINE = "containers/e2e/long_following_advice.py"
 MACHINES = "containers/e2e/long_following_advice_on_machines.py"
 
 FOLLOWED = {
+    "containers/e2e/test_machines_page.py::test_a_worker_is_removed_and_a_lost_one_replaced": [
+        "cluster/nodes/rejection.py:describe_rejection"
+    ],
     "containers/e2e/test_run_kind.py::test_a_cluster_that_the_suite_leaves_is_named": [
         "harness/cluster_usage.py:_list_created_clusters"
     ],
@@ -264,6 +267,10 @@ FOLLOWED = {
 
 # These mention a command without proposing it as a remedy, or propose one that only displays something.
 NO_REMEDY = [
+    "cli/debugging/logs.py:_pointing_to_kubectl",
+    "cli/kubectl_context.py:choose_data_dir",
+    "cli/parameter_types.py:convert",
+    "cli/root.py:resolve_command",
     "controller_manager/ingress/controller.py:_port_conflict_warnings",
     "cluster/machine/node_choice.py:with_remedies",
     "api/shared_keys.py:FILE_HEADER",

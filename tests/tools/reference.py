@@ -134,7 +134,7 @@ def sections(kind: type[msgspec.Struct], path: str, described: dict[type, str]) 
 def commands(command: click.Command, words: str, parent: click.Context | None = None) -> Iterator[str]:
     context = click.Context(command, info_name=words.rpartition(" ")[2], parent=parent)
     if parent is not None:
-        about = inspect.cleandoc(command.help or "").replace("\b\n", "")
+        about = inspect.cleandoc(command.help or "").replace("\b\n", "").replace("\f", "")
         takes = [param.metavar or (param.name or "").upper() for param in command.params if is_argument(param)]
         yield f"\n## {' '.join([words, *takes])}\n\n{about}\n"
         visible = [param for param in command.params if isinstance(param, click.Option) and not param.hidden]

@@ -6,7 +6,7 @@ up to 5 minutes.
 
 import asyncio
 import contextlib
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING
 
 from kubus.actors.kubelet.pods import pod as pods
@@ -48,10 +48,14 @@ class ImagePuller:
         records: PullRecords | None = None,
         *,
         is_simulated: bool = False,
+        on_missing: Callable[[], None] = lambda: None,
     ):
-        """Create the image puller. If `records` is None, Pods can use any cached image without pull credentials."""
+        """Create the image puller. If `records` is None, Pods can use any cached image without pull credentials.
+
+        `on_missing` lets the Node report its current images, with which a diagnosis compares the missing one.
+        """
         self._driver, self._record_event, self._clock, self._records = driver, record_event, clock, records
-        self._is_simulated = is_simulated
+        self._is_simulated, self._on_missing = is_simulated, on_missing
         self._backoff = Backoff()
         self._failures: dict[str, tuple[float, str]] = {}  # key -> wall time and message of the last failure
         self._pulling: dict[str, asyncio.Task[str]] = {}
@@ -83,6 +87,7 @@ class ImagePuller:
                 )
             message = f'Container image "{container["image"]}" {problem}'
             self._record_event(pod, "Warning", "ErrImageNeverPull", message, name)
+            self._on_missing()
             raise ImageNotReadyError("ErrImageNeverPull", message, self._clock.wall() + RETRY_DELAY_S)
         image_id = await self._pull(pod, container, reference, auths)
         image = await self._driver.image_status(reference)
@@ -115,6 +120,8 @@ class ImagePuller:
             self._record_event(pod, "Normal", "BackOff", message, name)
             raise ImageNotReadyError("ImagePullBackOff", f"{message}: ErrImagePull: {reason}", due_s)
         self._record_event(pod, "Normal", "Pulling", f'Pulling image "{image_name}"', name)
+        if not self._is_simulated:
+            self._on_missing()
         begin = self._clock.monotonic()
         try:
             image_id = await self._pull_or_join_running_pull(reference, auths)

@@ -278,8 +278,9 @@ class NodeKubelet:
         shared, driver = self._shared, self.driver
         files, prober, counts = self._create_file_manager(), self._create_prober(), self._counts
         images = ImagePuller(
-            driver, self.record_pod_event, shared.clock, self._pull_records, is_simulated=self._is_simulated
-        )
+            driver, self.record_pod_event, shared.clock, self._pull_records, is_simulated=self._is_simulated,
+            on_missing=lambda: self.registration.schedule_status_update(),
+        )  # fmt: skip
         node = NodeSettings(
             memory_bytes=bytes_of(self._machine.capacity["memory"]),
             owner=self._owner,

@@ -1,11 +1,13 @@
 """`kubus call`: call a bus method of an actor, with JSON input and output."""
 
+import contextlib
 import json
 from pathlib import Path
 from typing import TYPE_CHECKING
 
 import click
 
+from kubus import progress
 from kubus.cli.parameter_types import ACTOR_NAME, SecondsRange
 from kubus.cli.shared_options import data_dir_option, echo_data, fail
 from kubus.cluster import exits
@@ -56,13 +58,15 @@ def command(actor: str, method: str | None, argument: str, data_dir: Path, timeo
     from kubus.cli.running_cluster import connect_to_cluster
 
     with connect_to_cluster(data_dir) as cluster:
-        if method is None:
-            _print_methods(cluster.methods(actor, timeout_s=timeout))
-            return
-        is_stream = cluster.is_stream(actor, method, timeout_s=timeout)
+        with progress.waiting(f"Waiting for {actor}"):
+            if method is None:
+                _print_methods(cluster.methods(actor, timeout_s=timeout))
+                return
+            is_stream = cluster.is_stream(actor, method, timeout_s=timeout)
         try:
-            for item in cluster.stream(actor, method, arguments, timeout_s=timeout):
-                echo_data(json.dumps(item, indent=None if is_stream else 2, ensure_ascii=False))
+            with contextlib.nullcontext() if is_stream else progress.waiting(f"Waiting for {actor}"):
+                for item in cluster.stream(actor, method, arguments, timeout_s=timeout):
+                    echo_data(json.dumps(item, indent=None if is_stream else 2, ensure_ascii=False))
         except KeyboardInterrupt:
             is_finite = not FINITE_STREAMS.isdisjoint((method, f"{actor.partition('@')[0]}.{method}"))
             if not is_stream or (is_finite and not arguments.get("follow")):

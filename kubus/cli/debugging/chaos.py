@@ -11,7 +11,8 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
-from kubus.cli.debugging.chaos_help import ChaosCommand
+from kubus import progress
+from kubus.cli.brief_help import BriefCommand
 from kubus.cli.debugging.chaos_simulation import MAX_SEED, given_parameters, refuse_given, with_simulation
 from kubus.cli.debugging.chaos_traffic import read_traffic_options, with_traffic_options
 from kubus.cli.debugging.chaos_workload import read_workload_options, with_workload_options
@@ -41,9 +42,27 @@ HEADER_BYTES = 4096  # identify an earlier report, which with a long history can
 # Manifests take the place of these.
 TARGET_PARAMETERS = ("faults", "actors", "pods", "peers", "ports", "targets", "fault_duration", "overlap", "thorough")
 RECORDED_PARAMETERS = (*TARGET_PARAMETERS, "seed", "duration", "namespace", "manifests")  # a replay's file has them
+COMMON_OPTIONS = (
+    "--name",
+    "--pods",
+    "--namespace",
+    "--url",
+    "--workload",
+    "--faults",
+    "--duration",
+    "--seed",
+    "--page",
+)
+# A test compares these with the planner's tables, whose import would slow down `--help`.
+FAULTS = {
+    "Faults of Pods": "kill, kill-container, pause, partition, loss, delay, bandwidth, dns, cpu, memory, rollout, "
+    "scale-down, drain, power-loss, node-power-loss, torn-write, disk-stall, disk-slow, disk-fill",
+    "Faults of the cluster": "kill, pause, keep-down, failpoint, clock, disk-full, slow-disk, isolate, delay-messages, "
+    "lose-messages, partition, slow-link, containerd-down, node-down",
+}
 
 
-@click.command("chaos", cls=ChaosCommand)
+@click.command("chaos", cls=BriefCommand, common=COMMON_OPTIONS, values=FAULTS)
 @data_dir_option
 @click.option(
     "--seed",
@@ -179,6 +198,13 @@ def command(
 ) -> None:
     """Inject faults and check that the cluster or an application survives them.
 
+    \b
+    kubus chaos --pods app=shop --url http://shop/         a web service
+    kubus chaos --pods app=db --workload db.py:workload    a database
+    kubus chaos --seed 7 --duration 60                     the cluster itself
+
+    The exit status is 1 if a check failed, and 7 if the run is inconclusive.
+    \f
     The seed determines the faults. While they are injected, the command creates objects and repeatedly rolls out a
     Deployment in a dedicated namespace. It also runs the probe that --probe sets. The run passes if no acknowledged
     write is lost, the last rollout converges, and no outage of the probe exceeds the time that --gap sets. Even after
@@ -189,8 +215,6 @@ def command(
     workload are the Pods to which it connects.
 
     \b
-    kubus chaos --pods app=shop --url http://shop/
-    kubus chaos --seed 7 --duration 60
     kubus chaos --faults kill,pause --probe http://10.96.0.12/ --gap 2
     kubus chaos --faults state.persisted --probe 'kubectl get nodes' --gap 5
     kubus chaos --actor greeter --pods app=web
@@ -200,7 +224,7 @@ def command(
     kubus chaos --simulate --seeds 0:100
     kubus chaos --simulate --config cluster.yaml -f app.yaml --actor sites --check checks:check_sites
 
-    The exit status is 1 if a check failed, and 7 if the run is inconclusive. A run is inconclusive in these cases:
+    A run is inconclusive in these cases:
 
     \b
     - A fault did not take effect.
@@ -244,15 +268,19 @@ def _run_on_cluster(
     from kubus.chaos.observing.probe import InvalidProbeError
     from kubus.chaos.programs.run import run_chaos
     from kubus.chaos.recording.observer import NotSteady
-    from kubus.chaos.recording.timeline import ProgressPrinter
     from kubus.cli.running_cluster import exit_on_bus_error
     from kubus.cluster.client.connection import create_blocking_client, open_run_dir
     from kubus.cluster.client.method_calls import NotRunning
     from kubus.cluster.redirection.redirection import OtherClusterError
 
-    on_event = _print_event if verbose else ProgressPrinter(echo)
     try:
-        with reporting, open_run_dir(data_dir) as run_dir, create_blocking_client(data_dir) as bus, exit_on_bus_error():
+        with (
+            reporting,
+            open_run_dir(data_dir) as run_dir,
+            create_blocking_client(data_dir) as bus,
+            exit_on_bus_error(),
+            _showing_events(verbose) as on_event,
+        ):
             return bus.run(lambda client: run_chaos(client, data_dir, run_dir, options, on_event))
     except (InvalidFaultsError, InvalidProbeError, OtherClusterError) as error:
         fail(str(error), exits.USAGE)
@@ -260,6 +288,28 @@ def _run_on_cluster(
         fail(str(error), exits.NOT_RUNNING)
     except NotSteady as error:
         fail(f"no faults were injected: {error}", exits.NOT_READY)
+
+
+@contextmanager
+def _showing_events(verbose: bool) -> Iterator[Callable[[Event], None]]:
+    """On a terminal, the phases of the run are steps."""
+    from kubus.chaos.checks.observations import WAITING_EVENT
+    from kubus.chaos.recording.timeline import ProgressPrinter
+
+    print_event = _print_event if verbose else ProgressPrinter(echo)
+
+    def show(event: Event) -> None:
+        if event.what != WAITING_EVENT:
+            print_event(event)
+        elif progress.can_redraw():
+            phases.begin(f"Waiting {event.text}")
+        else:
+            phases.close()
+            print_event(event)
+
+    with progress.Phases() as phases:
+        phases.begin("Preparing the test")
+        yield show
 
 
 @contextmanager

@@ -13,8 +13,9 @@ from typing import TYPE_CHECKING, Any
 import click
 from click.core import ParameterSource
 
+from kubus import progress
 from kubus.cli.parameter_types import PathType, SecondsRange
-from kubus.cli.shared_options import echo, echo_data, fail
+from kubus.cli.shared_options import echo, echo_wrapped, fail
 from kubus.cluster import exits
 
 if TYPE_CHECKING:
@@ -168,11 +169,20 @@ def _simulate(values: dict[str, Any]) -> None:
     if values["seed"] is None:
         refuse_given(["keep"], "needs --seed")
     seeds = values["seeds"] or [random.randrange(MAX_SEED) if values["seed"] is None else values["seed"]]
-    options, report = _read_options(values), _Report(values, len(seeds))
+    options, report = _read_options(values), _Report(values)
     signal.signal(signal.SIGINT, signal.default_int_handler)
     signal.signal(signal.SIGTERM, lambda *_: signal.raise_signal(signal.SIGINT))
     try:
-        asyncio.run(run_seeds(options, seeds, values["jobs"] or usable_cores(), report.add, report.show_progress))
+        with progress.waiting("Simulating the seeds", total=len(seeds)) as work:
+
+            def add(result: RunResult) -> None:
+                report.add(result)
+                work.advance()
+
+            def describe(seed: int, text: str) -> None:
+                work.detail = f"seed {seed} {text}"
+
+            asyncio.run(run_seeds(options, seeds, values["jobs"] or usable_cores(), add, describe))
     except _InvalidInputError as error:
         fail(str(error), exits.USAGE)
     except KeyboardInterrupt:
@@ -265,9 +275,8 @@ class _InvalidInputError(Exception):
 
 
 class _Report:
-    def __init__(self, values: dict[str, Any], seed_count: int) -> None:
+    def __init__(self, values: dict[str, Any]) -> None:
         self.outcomes: Counter[Outcome] = Counter()
-        self._seed_count = seed_count
         self._virtual_s = self._cpu_s = 0.0
         self._kept_faults, self._has_kept_faults = values["keep"] or [], values["keep"] is not None
         self._command = ["kubus", "chaos", "--simulate"]
@@ -295,10 +304,7 @@ class _Report:
             replay = shlex.join([*self._command, "--seed", str(result.seed), *kept, "--trace"])
             details += [*result.faults, f"replay: {replay}"]
         heading = f"seed {result.seed}: {outcome}{facts if result.trace_hash else ''}"
-        echo_data("\n".join([*result.trace, heading, *(f"  {line}" for line in details)]))
-
-    def show_progress(self, seed: int, text: str) -> None:
-        echo(f"seed {seed} {text} ({self.outcomes.total()} of {self._seed_count} seeds are done)", err=True)
+        echo_wrapped("\n".join([*result.trace, heading, *(f"  {line}" for line in details)]))
 
     def summary(self) -> str:
         from kubus.verdict import Outcome

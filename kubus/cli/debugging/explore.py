@@ -15,8 +15,9 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 import click
 
+from kubus.cli.brief_help import BriefCommand
 from kubus.cli.parameter_types import KUBERNETES_VERSION, PathType, SecondsRange
-from kubus.cli.shared_options import check_output_path, echo, echo_data, fail, print_or_write
+from kubus.cli.shared_options import check_output_path, echo, echo_wrapped, fail, print_or_write
 from kubus.cluster import exits
 from kubus.runtime.system.output_files import own_file_predicate_by_content
 
@@ -34,7 +35,7 @@ _FILE = PathType(dir_okay=False)
 _SECONDS = SecondsRange(0, 3600, min_open=True)
 
 
-class _ExploreCommand(click.Command):
+class _ExploreCommand(BriefCommand):
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
         """Keep the first word after `--` from becoming the scenario, which manifests and samples make optional."""
         end = args.index("--") if "--" in args else len(args)
@@ -45,7 +46,11 @@ class _ExploreCommand(click.Command):
         return remaining
 
 
-@click.command("explore", cls=_ExploreCommand)
+@click.command(
+    "explore",
+    cls=_ExploreCommand,
+    common=("--install", "--sample", "--deployment", "--faults", "--replay", "--budget", "--html"),
+)
 @click.argument("scenario", type=PathType(exists=True, dir_okay=False), required=False)
 @click.argument("words", metavar="[-- COMMAND...]", nargs=-1)
 @click.option(
@@ -167,6 +172,7 @@ def command(**given: Any) -> None:
     kubus explore scenario.yaml --deployment operators/my-operator
 
     The exit status is 1 if there is a finding, 2 if the exploration could not run, and 7 if the result is inconclusive.
+    \f
     The result is inconclusive if the operator does not finish its work even without faults, if a difference was seen
     only once, or if a type of fault was not tried.
     """
@@ -227,7 +233,7 @@ def _publish(report: Report, outputs: list[_Output]) -> None:
     for output in outputs:
         if text := output.render(report):
             print_or_write(text, output.path, output.is_own, REPORT_FILE_MODE)
-    echo_data(report.conclusion(with_conduct=True))
+    echo_wrapped(report.conclusion(with_conduct=True))
 
 
 def _interrupt(number: int, frame: object) -> None:
@@ -279,7 +285,7 @@ def _create_exploration(began: float, scenario: Path | None, words: tuple[str, .
     start = partial(start_cluster, config, real=real)
     journal = _choose_journal(actions, operator, given | {"scenario": scenario})
     options = replace(options, budget_s=options.budget_s - (time.monotonic() - began))
-    return Exploration(actions, operator, start, options, _replay_command, _print, partial(echo, err=True), journal)
+    return Exploration(actions, operator, start, options, _replay_command, _print, journal)
 
 
 def _choose_journal(scenario: Scenario, operator: OperatorSpec, given: dict[str, Any]) -> Path | None:

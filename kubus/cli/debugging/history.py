@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING
 
 import click
 
+from kubus import progress
 from kubus.cli.parameter_types import ANY_TEXT
 from kubus.cli.shared_options import data_dir_option, echo, echo_data, fail
 from kubus.cluster import exits
@@ -47,7 +48,7 @@ def command(
     from kubus.cluster.history.reader import UnknownResourceError
 
     namespace = "default" if namespace is None else namespace
-    with connect_to_cluster(data_dir) as cluster:
+    with progress.waiting("Reading the history"), connect_to_cluster(data_dir) as cluster:
         try:
             if target:
                 history = cluster.history(parts[0], parts[1], namespace, show_secrets=show_secrets, limit=limit)

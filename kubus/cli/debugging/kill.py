@@ -5,6 +5,7 @@ from pathlib import Path
 
 import click
 
+from kubus import progress
 from kubus.cli.parameter_types import ACTOR_NAME
 from kubus.cli.shared_options import data_dir_option, echo
 
@@ -27,6 +28,6 @@ def command(actor: str, data_dir: Path, number: str) -> None:
         wanted = signal_number(number)
     except ValueError as error:
         raise click.BadParameter(str(error)) from None
-    with connect_to_machines(data_dir) as cluster:
+    with progress.waiting("Waiting for the supervisor"), connect_to_machines(data_dir) as cluster:
         pid = cluster.kill(actor, wanted)
     echo(f"Sent {signal.Signals(wanted).name} to {actor} (pid {pid})")

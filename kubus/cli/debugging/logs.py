@@ -45,7 +45,8 @@ def command(actor: str, data_dir: Path, follow: bool, tail: int | None) -> None:
     import asyncio
 
     from kubus.bus.address import role_of
-    from kubus.cli.running_cluster import connect_to_machines, find_actor, with_machines
+    from kubus.cli.running_cluster import connect_to_machines, with_machines
+    from kubus.cluster.client.method_calls import find_actor
     from kubus.runtime.supervisor.logs import log_names, read_log
 
     directory = data_dir.absolute() / "logs"
@@ -53,14 +54,26 @@ def command(actor: str, data_dir: Path, follow: bool, tail: int | None) -> None:
     with contextlib.suppress(KeyboardInterrupt) if follow else contextlib.nullcontext():
         if has_provider(data_dir) or (actor not in (*names, *map(role_of, names)) and lock_holder_pid(data_dir)):
             with connect_to_machines(data_dir) as cluster:
-                located = with_machines(cluster, lambda machines: _locate_logs(machines, actor))
+                with _pointing_to_kubectl(actor):
+                    located = with_machines(cluster, lambda machines: _locate_logs(machines, actor))
                 _print_from_machines(cluster, located, tail, follow=follow)
         elif names:
-            replicas = [name for name in names if role_of(name) == actor] or [find_actor(names, actor)]
+            with _pointing_to_kubectl(actor):
+                replicas = [name for name in names if role_of(name) == actor] or [find_actor(names, actor)]
             logs = {name: read_log((directory / f"{name}.log").resolve(), tail, follow=follow) for name in replicas}
             asyncio.run(_print_logs(logs, follow=follow))
         else:
             fail(f"no logs in {directory}{describe_unknown_name(data_dir)}")
+
+
+@contextlib.contextmanager
+def _pointing_to_kubectl(name: str) -> Iterator[None]:
+    from kubus.cluster.client.method_calls import UnknownActorError
+
+    try:
+        yield
+    except UnknownActorError as error:
+        fail(error.message + ("" if "@" in name else f"\nFor the log of a Pod, run `kubectl logs {name}`."))
 
 
 async def _locate_logs(machines: Machines, actor: str) -> list[tuple[Machine, str]]:

@@ -8,8 +8,9 @@ from typing import TYPE_CHECKING
 
 import click
 
+from kubus import progress
 from kubus.cli.debugging.trace import HEALTH_COLORS
-from kubus.cli.shared_options import data_dir_option, echo, echo_data, exit_on_error
+from kubus.cli.shared_options import data_dir_option, echo, echo_data, echo_wrapped, exit_on_error
 from kubus.cluster import exits
 from kubus.runtime.printable import printable
 
@@ -56,7 +57,7 @@ def command(namespace: str | None, output: str, data_dir: Path) -> None:
         problems += await find_problems(api, namespace)
         return problems, (await fetch_control_plane_health(connection, survey))[1]
 
-    with connect_to_cluster(data_dir) as cluster, exit_on_error(ApiError):
+    with progress.waiting("Examining the cluster"), connect_to_cluster(data_dir) as cluster, exit_on_error(ApiError):
         gc.disable()  # each collection would visit all listed objects, none of which is garbage
         try:
             problems, tolerance = cluster._run(find)
@@ -69,7 +70,7 @@ def command(namespace: str | None, output: str, data_dir: Path) -> None:
     if output == "json":
         echo_data(json.dumps(msgspec.to_builtins({"problems": problems, **degraded}), indent=2))
     elif problems:
-        echo_data("\n".join(map(_describe, problems)))
+        echo_wrapped("\n".join(map(_describe, problems)))
         echo(f"\n{failures} failed, {progressing} progressing{f', {noted} working with a note' if noted else ''}.")
     else:
         echo(f"No problems found in {f'the namespace {namespace}' if namespace else 'the cluster'}.")

@@ -6,6 +6,7 @@ from pathlib import Path
 
 import click
 
+from kubus import progress
 from kubus.cli.shared_options import data_dir_option, echo, exit_on_error, require_running_cluster
 
 SECONDS_PER_UNIT = {"ms": 0.001, "s": 1, "m": 60, "h": 3600, "d": 86400}
@@ -44,7 +45,11 @@ def advance(duration: float, data_dir: Path, timeout: float) -> None:
     """
     from kubus.cli.running_cluster import connect_to_cluster
 
-    with connect_to_cluster(data_dir) as cluster, exit_on_error(ValueError, TimeoutError):
+    with (
+        progress.waiting("Advancing the time"),
+        connect_to_cluster(data_dir) as cluster,
+        exit_on_error(ValueError, TimeoutError),
+    ):
         cluster.advance_time(duration, timeout_s=timeout)
     _print_time(data_dir)
 

@@ -9,8 +9,9 @@ from typing import TYPE_CHECKING
 
 import click
 
+from kubus import progress
 from kubus.cli.parameter_types import ANY_TEXT
-from kubus.cli.shared_options import data_dir_option, echo, echo_data, exit_on_error, fail, format_table
+from kubus.cli.shared_options import data_dir_option, echo, echo_data, echo_wrapped, exit_on_error, fail, format_table
 from kubus.cluster import exits
 
 if TYPE_CHECKING:
@@ -72,7 +73,7 @@ def command(
     from kubus.cli.running_cluster import connect_to_cluster
     from kubus.tracing.model import NoTraceError
 
-    with connect_to_cluster(data_dir) as cluster, exit_on_error(NoTraceError):
+    with progress.waiting("Asking the actors"), connect_to_cluster(data_dir) as cluster, exit_on_error(NoTraceError):
         if enabled is not None:
             _switch(cluster, enabled)
         elif otlp is not None:
@@ -145,6 +146,6 @@ def _print_lines(lines: list[str], diagnosis: Diagnosis | None) -> None:
     """Print lines that begin with the diagnosis, if there is one. Only its verdict is bold."""
     for number, line in enumerate(lines):
         if diagnosis and number == 0:
-            echo_data(line, fg=HEALTH_COLORS[diagnosis.health], bold=True)
+            echo_wrapped(line, fg=HEALTH_COLORS[diagnosis.health], bold=True)
         else:
-            echo_data(line, fg="red" if " FAILED: " in line else None)
+            echo_wrapped(line, fg="red" if " FAILED: " in line else None)

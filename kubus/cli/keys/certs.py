@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING
 
 import click
 
+from kubus import progress
 from kubus.cli.admin_lock import Scope, admin_lock
 from kubus.cli.shared_options import (
     data_dir_option,
@@ -141,7 +142,8 @@ def _renew_kubelet_certificate(data_dir: Path, due: bool) -> None:
         data_dir, config, recorded_local_nodes(data_dir), load_actor_directory(data_dir, run_dir), names
     )
     try:
-        asyncio.run(renewal)
+        with progress.waiting("Waiting for the control plane to sign the certificate"):
+            asyncio.run(renewal)
     except (ApiError, BusError) as error:
         fail(f"the control plane did not issue a certificate: {error}")
     except TimeoutError:

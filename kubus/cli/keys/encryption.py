@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING
 
 import click
 
+from kubus import progress
 from kubus.cli.admin_lock import admin_lock
 from kubus.cli.shared_options import data_dir_option, echo, exit_on_error, fail
 
@@ -123,7 +124,8 @@ async def _switch_to_new_key(key_client: KeyChangeClient) -> None:
 
 async def _reencrypt_objects(key_client: KeyChangeClient) -> None:
     await key_client.wait_for_pending_writes()
-    done, unreadable = await key_client.rewrite_objects(lambda so_far: echo(f"{so_far} rewritten ...", err=True))
+    with progress.waiting("Rewriting the objects") as work:
+        done, unreadable = await key_client.rewrite_objects(lambda so_far: work.advance(so_far - work.completed))
     echo(f"{done} objects rewritten.")
     if unreadable:
         echo(

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING
 
 import click
 
+from kubus import progress
 from kubus.cli.parameter_types import ACTOR_NAME, SecondsRange
 from kubus.cli.shared_options import data_dir_option, echo, exit_on_error
 from kubus.cluster import exits
@@ -118,7 +119,8 @@ def _run(data_dir: Path, names: Sequence[str], health: str, timeout_s: float) ->
             hold = HoldRequest(ACTOR_STOP_PREFIX + name, (name,), reason=f"on request; run `kubus actor start {name}`")
             await machine.request(hold if health == "stopped" else ReleaseRequest(hold.id))
         for machine, name in located:
-            await _wait_for_health(data_dir, machine, name, health, timeout_s)
+            with progress.waiting(f"Waiting until {name} is {health}"):
+                await _wait_for_health(data_dir, machine, name, health, timeout_s)
             echo(f"{name} is {health}")
 
     with (

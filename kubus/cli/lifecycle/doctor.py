@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING
 
 import click
 
+from kubus import progress
 from kubus.cli.parameter_types import PathType
 from kubus.cli.shared_options import (
     data_dir_option,
@@ -76,7 +77,8 @@ def command(config: Path | None, data_dir: Path, output: str) -> None:
     wishes = (node.kubelet.resolv_conf for node in cluster.nodes.values())
     resolver = next((wish for wish in wishes if wish is not None), None)
     dual_stack = len(cluster.network.pod_cidrs) > 1
-    facts = machine_facts.gather_facts(data_dir, ports, resolver, dual_stack=dual_stack)
+    with progress.waiting("Examining this machine"):
+        facts = machine_facts.gather_facts(data_dir, ports, resolver, dual_stack=dual_stack)
     if existing is None and _prefers_containers():
         _report(doctor.check_docker_provider(facts, version), output)
         return
@@ -86,7 +88,10 @@ def command(config: Path | None, data_dir: Path, output: str) -> None:
     if doctor.can_run_containers(checks):
         from kubus.cli.lifecycle.doctor_sandbox import check_machine, check_running_cluster
 
-        checks += check_running_cluster(data_dir.absolute()) if is_up else check_machine(wanted or cluster, data_dir)
+        with progress.waiting("Starting a Pod sandbox"):
+            checks += (
+                check_running_cluster(data_dir.absolute()) if is_up else check_machine(wanted or cluster, data_dir)
+            )
     checks += key_checks.run_credential_checks(data_dir.absolute(), datetime.datetime.now(datetime.UTC))
     if is_up:
         checks += [doctor.Check("firewall", doctor.Verdict.DEGRADED, each) for each in _firewall_problems(data_dir)]

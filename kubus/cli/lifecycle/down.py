@@ -12,6 +12,7 @@ from pathlib import Path
 import click
 from click.core import ParameterSource
 
+from kubus import progress
 from kubus.cli.admin_lock import Scope, admin_lock
 from kubus.cli.lifecycle import down_pods
 from kubus.cli.nodes.image_cache import describe_kept_cache
@@ -21,6 +22,7 @@ from kubus.cli.shared_options import (
     data_dir_option,
     echo,
     echo_data,
+    echo_wrapped,
     exit_on_error,
     fail,
     format_table,
@@ -51,11 +53,13 @@ def confirm_deletion(data_dir: Path, has_volume_data: Callable[[], bool], *, yes
     if not is_data_dir(data_dir):
         return
     try:
-        has_volumes = has_provider(data_dir) or _print_volumes(data_dir)
-        has_volumes |= sum(map(_print_volumes, sorted(data_dir.glob(f"{REPLACED_DATA_DIR}/*/")))) > 0
-        has_volumes |= sum(_print_files_of_node(data_dir, node.name) for node in sorted(data_dir.glob("nodes/*/"))) > 0
-        has_files = _print_users_files(data_dir) | _print_unsaved_files(data_dir)
-        _print_images(data_dir)
+        with progress.waiting("Measuring the data"):
+            has_volumes = has_provider(data_dir) or _print_volumes(data_dir)
+            has_volumes |= sum(map(_print_volumes, sorted(data_dir.glob(f"{REPLACED_DATA_DIR}/*/")))) > 0
+            nodes = sorted(data_dir.glob("nodes/*/"))
+            has_volumes |= sum(_print_files_of_node(data_dir, node.name) for node in nodes) > 0
+            has_files = _print_users_files(data_dir) | _print_unsaved_files(data_dir)
+            _print_images(data_dir)
     except OSError as error:
         fail(f"cannot list the data in {error.filename or data_dir}: {error.strerror}")
     if (has_volumes or has_files) and not yes:
@@ -68,7 +72,7 @@ def _print_files_of_node(data_dir: Path, node: str) -> bool:
 
     paths = list(node_data(data_dir, node))
     for path in [path for path in paths if is_behind_link(data_dir, path)]:
-        echo_data(f"The files of node {node} in {os.path.realpath(data_dir / path)} stay.", err=True)
+        echo_wrapped(f"The files of node {node} in {os.path.realpath(data_dir / path)} stay.", err=True)
         paths.remove(path)
     if paths:
         echo(f"This deletes the hostPath and local volumes and other files of node {node}:", err=True)
@@ -91,7 +95,7 @@ def _print_images(data_dir: Path, node: str = "*") -> None:
 
     if names := loaded_images(data_dir, node):
         where = "" if node == "*" else f" of {node}"
-        echo_data(f"This deletes the images{where}. These had been built or imported: {', '.join(names)}", err=True)
+        echo_wrapped(f"This deletes the images{where}. These had been built or imported: {', '.join(names)}", err=True)
 
 
 def _confirm(advice: str, has_volume_data: Callable[[], bool]) -> None:
@@ -231,7 +235,9 @@ def _stop_cluster_and_pods(data_dir: Path, timeout_s: float) -> None:
         down_pods.terminate_remaining(data_dir, timeout_s)
         if is_ordinary_user:
             _stop_rootless_namespaces(data_dir)
-        if failures := purge.release_resources(data_dir):
+        with progress.waiting("Releasing the ports and mounts"):
+            failures = purge.release_resources(data_dir)
+        if failures:
             fail("could not release everything:\n  " + "\n  ".join(failures))
     echo("No container is running. Ports and mounts are released, and the data is kept for `kubus up`.")
 
@@ -286,9 +292,9 @@ def _print_plan(data_dir: Path, node: NodeName | None, *, keeps_files: bool) -> 
         steps += purge.describe_plan(scopes)
         kept = node_data(data_dir, node) if node and keeps_files else {}
         lost = [row for row in irreplaceable_paths(data_dir, node) if row[0] not in kept]
-    echo_data("\n  ".join(["A purge would:", *steps]) if steps else _describe_nothing_to_purge(data_dir))
+    echo_wrapped("\n  ".join(["A purge would:", *steps]) if steps else _describe_nothing_to_purge(data_dir))
     if lost:
-        echo_data("\n  ".join(["These files cannot be recreated:", *format_table(lost)]))
+        echo_wrapped("\n  ".join(["These files cannot be recreated:", *format_table(lost)]))
     echo("Nothing was changed.")
 
 
@@ -317,7 +323,7 @@ def purge_cluster(data_dir: Path, timeout_s: float, *, yes: bool) -> None:
     if kept:
         echo(kept)
     if kept_cache:
-        echo_data(kept_cache, err=True)
+        echo_wrapped(kept_cache, err=True)
 
 
 def _remove_kubeconfig_context(data_dir: Path) -> None:
@@ -357,7 +363,7 @@ def _purge_node(data_dir: Path, node: NodeName, *, keeps_files: bool, yes: bool)
         _print_images(data_dir, node)
         if not keeps_files and _print_files_of_node(data_dir, node) and not yes:
             _confirm("--keep-files keeps them.", lambda: has_volume_data(data_dir, node))
-        with admin_lock(data_dir, Scope.MACHINE):
+        with admin_lock(data_dir, Scope.MACHINE), progress.waiting(f"Removing the containers and files of {node}"):
             failures = purge.purge_node(data_dir, node, keeps_files=keeps_files)
         if failures:
             fail("could not remove everything:\n  " + "\n  ".join(failures))
@@ -365,7 +371,7 @@ def _purge_node(data_dir: Path, node: NodeName, *, keeps_files: bool, yes: bool)
     removed = "containers and images" if keeps_files else "local data"
     echo(f"Removed the {removed} of {node}. If its Node object remains, run `kubectl delete node {node}`.")
     if kept:
-        echo_data(kept)
+        echo_wrapped(kept)
     if volume_names(data_dir):
         echo(f"The volumes in {data_dir / 'volumes'} were kept: they belong to the machine, not to one node.")
 
@@ -392,16 +398,17 @@ def _stop_supervisor(data_dir: Path, pid: int, timeout_s: float) -> None:
     from kubus.runtime.supervisor.rundir import find_run_dir
 
     begun = time.monotonic()
-    with open_bus_client() as blocking:
-        try:
-            blocking.request(supervisor_endpoint(find_run_dir(data_dir)), StopRequest())
-        except Unavailable:  # the supervisor is still starting, or died during startup and left a short-lived child
-            with contextlib.suppress(ProcessLookupError):
-                os.kill(pid, signal.SIGTERM)
-    while lock_holder_pid(data_dir) == pid:
-        if time.monotonic() - begun > timeout_s:
-            fail(f"the supervisor (pid {pid}) is still stopping after {timeout_s:g} s")
-        time.sleep(POLL_INTERVAL_S)  # another process's lock can only be polled
+    with progress.waiting("Stopping the actors"):
+        with open_bus_client() as blocking:
+            try:
+                blocking.request(supervisor_endpoint(find_run_dir(data_dir)), StopRequest())
+            except Unavailable:  # the supervisor is still starting, or died during startup and left a short-lived child
+                with contextlib.suppress(ProcessLookupError):
+                    os.kill(pid, signal.SIGTERM)
+        while lock_holder_pid(data_dir) == pid:
+            if time.monotonic() - begun > timeout_s:
+                fail(f"the supervisor (pid {pid}) is still stopping after {timeout_s:g} s")
+            time.sleep(POLL_INTERVAL_S)  # another process's lock can only be polled
     echo(f"Stopped in {time.monotonic() - begun:.2f} s.")
 
 
@@ -411,7 +418,7 @@ def _stop_rootless_namespaces(data_dir: Path) -> bool:
         return False
     from kubus.cluster.rootless import namespaces
 
-    with exit_on_error(namespaces.RootlessError):
+    with progress.waiting("Stopping RootlessKit"), exit_on_error(namespaces.RootlessError):
         return namespaces.stop(data_dir)
 
 
@@ -426,7 +433,7 @@ def _purge_data_dir(data_dir: Path, *, had_namespaces: bool) -> None:
     if not had_namespaces and not path_exists(data_dir) and not purge.describe_plan(purge.cluster_scopes(data_dir)):
         echo(_describe_nothing_to_purge(data_dir))
         return
-    with exit_on_error(purge.PurgeError):
+    with exit_on_error(purge.PurgeError), progress.waiting("Removing the containers, networks and files"):
         failures = purge.purge_data_dir(data_dir)
     if failures:
         fail("could not remove everything:\n  " + "\n  ".join(failures))

@@ -6,6 +6,7 @@ import time
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from kubus import progress
 from kubus.cli.shared_options import echo, is_rootless_data_dir
 from kubus.runtime.supervisor.datadir import has_provider
 
@@ -59,7 +60,7 @@ def stop_through_kubelets(data_dir: Path, max_grace_s: float) -> None:
                         tasks.create_task(stop_node(each.machine, child))
 
     try:
-        with SyncConnection(data_dir) as cluster:
+        with progress.waiting("Waiting for the Pods to stop"), SyncConnection(data_dir) as cluster:
             cluster._run(stop_nodes)
     except NotRunning:
         return
@@ -77,7 +78,9 @@ def terminate_remaining(data_dir: Path, max_grace_s: float) -> None:
             mark_interrupted(containers)
         except OSError as error:  # a full disk must not keep the containers from stopping
             echo(f"Warning: an interrupted Job can appear to have finished: {error}", err=True)
-        if names := sorted(each.files.describe() for each in terminate(containers, grace_s)):
+        with progress.waiting("Waiting for the containers to exit"):
+            names = sorted(each.files.describe() for each in terminate(containers, grace_s))
+        if names:
             echo(f"Killing {_containers(len(names))} that did not exit within {grace_s:g} s: {', '.join(names)}")
 
 

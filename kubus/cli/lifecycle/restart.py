@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
+from kubus import progress
 from kubus.cli.parameter_types import ACTOR_NAME
 from kubus.cli.shared_options import data_dir_option, echo, exit_on_error, fail
 from kubus.cluster import exits
@@ -112,6 +113,7 @@ def _restart(cluster: SyncConnection, machine: Machine, name: str) -> None:
         echo,
     )
     try:
-        rolling.restart([name])
+        with progress.waiting(f"Restarting {name}"):
+            rolling.restart([name])
     except NoLeaderError as error:
         fail(f"the datastore has no leader: {error}", exits.NOT_READY)

@@ -12,9 +12,11 @@ from typing import TYPE_CHECKING, Any
 import click
 from click.core import ParameterSource
 
+from kubus import progress
+from kubus.cli.brief_help import BriefCommand
 from kubus.cli.lifecycle import up
 from kubus.cli.parameter_types import ANY_TEXT, PathType
-from kubus.cli.shared_options import echo_data, exit_on_error, fail
+from kubus.cli.shared_options import echo_wrapped, exit_on_error, fail
 from kubus.cluster import exits
 from kubus.path_checks import path_exists
 
@@ -26,11 +28,18 @@ UP_OPTION_NAMES = (
     *("install_missing", "private_host_paths", "simulated_nodes"),
 )
 UP_OPTIONS = [option for option in up.command.params if option.name in UP_OPTION_NAMES]
+COMMON_OPTIONS = ("--config", "--nodes", "--simulated-nodes", "--kubernetes-version", "--artifacts", "--keep")
 NOT_EXECUTABLE, NOT_FOUND = 126, 127  # the exit statuses of a shell
 SIGNAL_EXIT_KEY = "signal_exit"  # in click's `Context.meta`
 
 
-@click.command("run", params=[*UP_OPTIONS], context_settings={"allow_interspersed_args": False})
+@click.command(
+    "run",
+    cls=BriefCommand,
+    common=COMMON_OPTIONS,
+    params=[*UP_OPTIONS],
+    context_settings={"allow_interspersed_args": False},
+)
 @click.option(
     "--artifacts",
     type=PathType(file_okay=False),
@@ -78,9 +87,12 @@ def command(
             last_lines = [*cluster.describe_created_clusters(), *describe_doubts(doubts, has_passed=not status)]
             status = status or (exits.INCONCLUSIVE if doubts else exits.OK)
         if artifacts and status not in (exits.OK, exits.INTERRUPTED) and any(cluster.data_dir.glob("*")):
-            _report(cluster.save_artifacts(artifacts / "cluster"))
+            with progress.waiting("Saving the cluster's logs and objects"):
+                _report(cluster.save_artifacts(artifacts / "cluster"))
     finally:
-        if removal_error := cluster.close():
+        with progress.waiting("Removing the temporary cluster"):
+            removal_error = cluster.close()
+        if removal_error:
             _report(removal_error)
         for line in last_lines:
             _report(line)
@@ -104,8 +116,10 @@ def _start(cluster: SuiteCluster, up_values: dict[str, Any]) -> int:
             arguments.append(name if isinstance(value, bool) else f"{name}={value}")
     if up_values["config"] is None:
         arguments.append(f"--config={DEFAULT_CONFIG}")
+    may_prompt = up_values["install_missing"] and os.geteuid() != 0  # a display would draw over sudo's question
     try:
-        cluster.start(arguments, _report, descriptors)
+        with contextlib.nullcontext() if may_prompt else progress.waiting("Starting a temporary cluster"):
+            cluster.start(arguments, _report, descriptors)
     except StartError as error:
         advice = "" if context.params["artifacts"] else " To keep its logs, pass --artifacts DIRECTORY."
         _report(f"The cluster did not start, so the command was not run.{advice}")
@@ -131,7 +145,9 @@ def _run_suite(
         fail(reason, NOT_FOUND if isinstance(error, FileNotFoundError) else NOT_EXECUTABLE)
     click.get_current_context().meta[SIGNAL_EXIT_KEY].number = fatal_signal
     if status and signal.SIGINT not in signals:  # SIGTERM often means that a hanging suite has run out of time
-        _report(f"{words[0]} exited with status {status}. `kubus problems` reports:\n{cluster.describe_problems()}")
+        with progress.waiting("Looking for the cause in the cluster"):
+            problems = cluster.describe_problems()
+        _report(f"{words[0]} exited with status {status}. `kubus problems` reports:\n{problems}")
         if keep and not signals & {signal.SIGTERM, signal.SIGHUP}:
             _report(cluster.keep())
     return status
@@ -139,4 +155,4 @@ def _run_suite(
 
 def _report(message: str) -> None:
     with contextlib.suppress(OSError):  # a closed stderr must not replace the command's exit status
-        echo_data(f"kubus: {message}", err=True)
+        echo_wrapped(f"kubus: {message}", err=True)

@@ -5,6 +5,7 @@ from pathlib import Path
 
 import click
 
+from kubus import progress
 from kubus.cli.parameter_types import NODE_NAME, PathType
 from kubus.cli.shared_options import data_dir_option, echo, echo_data, exit_on_error, fail, is_rootless_data_dir
 from kubus.cluster import exits
@@ -65,7 +66,7 @@ def install(config: Path | None, data_dir: Path, only: tuple[str, ...], start: b
             f"{data_dir} contains a rootless cluster, which the service cannot start because it runs as root; "
             "run `kubus up --detach` after each boot, or install the service as root with another --data-dir"
         )
-    with exit_on_error(service.ServiceError):
+    with exit_on_error(service.ServiceError), progress.waiting("Waiting for systemd"):
         path = service.install(data_dir, text, start=start)
     echo(f"Installed {path}. The cluster will start at boot.")
     if cluster.takes_snapshots(is_service=True):
@@ -86,7 +87,7 @@ def uninstall(data_dir: Path) -> None:
     """
     from kubus.cluster.machine import service
 
-    with exit_on_error(service.ServiceError):
+    with exit_on_error(service.ServiceError), progress.waiting("Waiting for systemd"):
         path = service.uninstall(data_dir.absolute())
     if path is None:
         fail(f"no systemd service is installed for {data_dir.absolute()}")

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING
 
 import click
 
+from kubus import progress
 from kubus.cli.admin_lock import Scope, admin_lock
 from kubus.cli.parameter_types import NODE_NAME, PathType
 from kubus.cli.shared_options import (
@@ -82,7 +83,7 @@ def verify(file: Path) -> None:
     from kubus.cluster.backup.snapshot_restore import RestoreError
     from kubus.cluster.provider import snapshots
 
-    with exit_on_error(RestoreError, OSError):
+    with progress.waiting(f"Verifying {file}"), exit_on_error(RestoreError, OSError):
         if snapshots.is_snapshot_of_containers(file):
             with snapshots.unpacked(file) as snapshot:
                 results = list(map(verification.verify, snapshot.files.values()))
@@ -124,7 +125,8 @@ def trigger(data_dir: Path) -> None:
         with admin_lock(data_dir, Scope.MACHINE):
             file = _save_scheduled_snapshot(data_dir, config)
         if settings.hook:
-            schedule.run_hook(settings, file)
+            with progress.waiting("Running the hook"):
+                schedule.run_hook(settings, file)
         schedule_status.update_schedule_status(data_dir, error="", failed_at=0.0)
     except (SaveError, schedule.ScheduleError, ConfigError, OSError) as error:
         try:
@@ -146,7 +148,8 @@ def _save_scheduled_snapshot(data_dir: Path, config: ClusterConfig) -> Path:
     for _ in range(SCHEDULED_SAVE_ATTEMPTS):
         saved = _save_snapshot(file, data_dir, volumes=settings.volumes, images=settings.images)
         try:
-            problems = verification.verify(file).problems
+            with progress.waiting(f"Verifying {file}"):
+                problems = verification.verify(file).problems
         except RestoreError as error:
             file.unlink()
             message = f"the new snapshot could not be read back, and was removed: {error}"
@@ -225,9 +228,10 @@ def _save_snapshot(file: Path, data_dir: Path, *, volumes: bool, images: bool) -
     try:
         with admin_lock(data_dir, Scope.MACHINE), explain_full_disk(file.absolute()):
             config, cluster_lock = _load_recorded_config(data_dir), admin_lock(data_dir, Scope.REPAIR)
-            return snapshot_writer.save(
-                file, data_dir, config, volumes=volumes, images=images, cluster_lock=cluster_lock
-            )
+            with progress.waiting(f"Saving {file}"):
+                return snapshot_writer.save(
+                    file, data_dir, config, volumes=volumes, images=images, cluster_lock=cluster_lock
+                )
     except ForeignFileError as error:
         message = f"{file} exists and is not a Kubus snapshot; choose another path, or remove the file first"
         raise snapshot_writer.SaveError(message) from error
@@ -303,12 +307,18 @@ def restore(
         loaded = load_cluster(config, lambda: _saved_config(file)) if config is not None else None
         wanted, set_keys = (loaded.value, tuple(loaded.lines)) if loaded is not None else (None, ())
         options = snapshot_restore.RestoreOptions(wanted, only, state_from, not no_images, volumes_only, set_keys)
-        plan = snapshot_restore.plan_restore(file, data_dir, options)
-        _stop_containers(data_dir)
+        with progress.waiting(f"Reading {file}"):
+            plan = snapshot_restore.plan_restore(file, data_dir, options)
+        with progress.waiting("Stopping the containers"):
+            _stop_containers(data_dir)
         if os.geteuid() != 0:  # containers' files have owners that exist only in a rootless cluster's user namespace
             _start_user_namespace(plan.config, data_dir)
         join_cluster_namespaces(data_dir)
-        with admin_lock(data_dir, Scope.MACHINE), explain_full_disk(data_dir, DISK_FULL_REMEDY):
+        with (
+            admin_lock(data_dir, Scope.MACHINE),
+            explain_full_disk(data_dir, DISK_FULL_REMEDY),
+            progress.waiting(f"Restoring {file}"),
+        ):
             replaced = snapshot_restore.execute_restore(plan)
     except ConfigError as error:
         fail(str(error), exits.BAD_CONFIG)

@@ -11,6 +11,8 @@ from typing import TYPE_CHECKING, Any
 import click
 from click.core import ParameterSource
 
+from kubus import progress
+from kubus.cli.overview import REFERENCE_NOTE
 from kubus.cli.parameter_types import SecondsRange
 from kubus.cli.shared_options import (
     data_dir_option,
@@ -50,7 +52,7 @@ COLOR_BY_HEALTH = {
 }
 
 
-@click.command("status")
+@click.command("status", epilog=REFERENCE_NOTE)
 @data_dir_option
 @output_format_option
 @click.option("--local", "is_local", is_flag=True, help="Check only this machine and the datastore.")
@@ -62,11 +64,13 @@ def command(data_dir: Path, output: str, is_local: bool, watch: bool, interval: 
     """Show the health of each actor.
 
     The table lists each actor's process ID, health, leadership, uptime, restarts, memory as proportional set size
-    (PSS), and user. On a control-plane machine, the command covers all machines, and checks that the datastore has
-    quorum and that no member lags. If the cluster has several control-plane nodes, the command says how many of them
-    can fail now without stopping the cluster. This number takes into account which API servers each machine can reach.
-    The command then says what other hosts can reach, lists the Service and Ingress ports at 127.0.0.1, and warns if a
-    firewall blocks Pods.
+    (PSS), and user. The exit status is 1 if an actor or the datastore is unhealthy. For the health of your own objects,
+    use `kubus problems`.
+    \f
+    On a control-plane machine, the command covers all machines, and checks that the datastore has quorum and that no
+    member lags. If the cluster has several control-plane nodes, the command says how many of them can fail now without
+    stopping the cluster. This number takes into account which API servers each machine can reach. The command then says
+    what other hosts can reach, lists the Service and Ingress ports at 127.0.0.1, and warns if a firewall blocks Pods.
 
     The health of an actor is that of the supervisor's last checks, so an actor that hangs is shown as `serving` for a
     few more seconds.
@@ -105,7 +109,8 @@ def command(data_dir: Path, output: str, is_local: bool, watch: bool, interval: 
             with contextlib.suppress(KeyboardInterrupt):
                 _watch(cluster, output, interval)
             return
-        document = cluster._run(fetch_cluster_status)
+        with progress.waiting("Waiting for the actors to respond"):
+            document = cluster._run(fetch_cluster_status)
     if output == "json":
         echo_data(json.dumps(with_selected_cluster(document), indent=2))
     else:

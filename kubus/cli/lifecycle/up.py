@@ -11,6 +11,8 @@ from typing import TYPE_CHECKING, Any, NoReturn
 import click
 from click.core import ParameterSource
 
+from kubus import progress
+from kubus.cli.brief_help import BriefCommand
 from kubus.cli.parameter_types import ANY_TEXT, KUBERNETES_VERSION, NODE_NAME, PathType
 from kubus.cli.shared_options import (
     DATA_DIR_KEY,
@@ -33,10 +35,14 @@ if TYPE_CHECKING:
     ConfigLoader = Callable[[Path | None], LoadedConfig[ClusterConfig]]
 
 CONFIG_PARAMETERS = ("config", "nodes", "port", "kubernetes_version")
+COMMON_OPTIONS = (
+    *("--name", "--config", "--detach", "--install-missing", "--nodes", "--simulated-nodes"),
+    *("--kubernetes-version", "--provider"),
+)
 TEMPORARY_SIMULATION = '--simulated-nodes (to pytest, --kubus-nodes simulated; in Python, nodes="simulated")'
 
 
-@click.command("up")
+@click.command("up", cls=BriefCommand, common=COMMON_OPTIONS)
 @click.option(
     "--config",
     type=PathType(),
@@ -104,16 +110,16 @@ def command(data_dir: Path, provider: str | None, node_image: str | None, quiet:
     """Start the cluster.
 
     Without --config, the command starts the cluster that last ran in the data directory. In a new data directory, it
-    uses the built-in config `single`. With --bundle, the bundle file provides the config and selects the nodes that run
-    on this machine.
+    uses the built-in config `single`. Without --detach, it stays in the foreground until you press Ctrl-C.
+    \f
+    With --bundle, the bundle file provides the config and selects the nodes that run on this machine.
 
     If this machine cannot run containers, the command fails and says why. With --simulated-nodes, it needs only Python.
 
     If the config of a new cluster does not set a port or a CIDR, Kubus chooses a free one. With --name, the command
     also adds the context kubus-NAME to your kubeconfig.
 
-    The command prints each actor as it becomes ready, and then how to use kubectl. It stays in the foreground until you
-    press Ctrl-C, which stops the actors gracefully. Containers keep running, and the next `kubus up` adopts them. With
+    Ctrl-C stops the actors gracefully. Containers keep running, and the next `kubus up` adopts them. With
     --provider docker, however, Ctrl-C also stops the Docker containers in which the nodes run, and therefore all Pods.
     """
     begun = time.monotonic()
@@ -124,6 +130,9 @@ def command(data_dir: Path, provider: str | None, node_image: str | None, quiet:
     with exit_on_error(ValueError):
         cache_location.check_variable()
     report = create_console_report()
+    if quiet:
+        progress.enable(None)
+    click.get_current_context().with_resource(report.phases)
     report.is_quiet, report.keeps_failed_cluster = quiet, not options["temporary"]
     data_dir = report.data_dir = data_dir.absolute()
     _add_named_context_after_startup(data_dir, report)
@@ -238,7 +247,7 @@ def _start_in_containers(
     if existing and options["config"] is None:
         report.progress("No --config given; using the config of the last start.")
     wanted, is_port_fixed = _config_for_containers(load, options, existing)
-    if options["config"] is not None:
+    if existing and options["config"] is not None:
         _warn_about_dropped_keys(load(options["config"]), wanted, data_dir, report)
     _provide_kubectl(report, version_of(wanted), install_missing=options["install_missing"], is_one_of_many=False)
     # A plain start must not undo a change that another command makes before this one has the lock.
@@ -290,12 +299,12 @@ def _start_on_this_machine(
         check_local_nodes(wanted, here)
         if port == 0 and is_multi_machine(wanted) and not temporary:  # the next start would refuse the recorded config
             fail("--port 0: nodes with an `address` need a fixed port, at which other machines find them", exits.USAGE)
-        if config is not None:
-            _warn_about_dropped_keys(load(config), wanted, data_dir, report)
     except ConfigError as error:
         hint = "; this is the recorded config of the last start; specify another with --config" if recorded_path else ""
         fail(f"{error}{hint}", exits.BAD_CONFIG)
     _require_nodes(wanted, data_dir, report, install_missing=install_missing, must_be_real=real_nodes)
+    if config is not None:
+        _warn_about_dropped_keys(load(config), wanted, data_dir, report)
     if temporary:
         wanted = with_temporary_defaults(wanted, data_dir)
     _provide_kubectl(report, version_of(wanted), install_missing=install_missing, is_one_of_many=bool(bundle or here))

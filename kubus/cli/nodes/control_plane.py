@@ -7,6 +7,7 @@ import time
 from collections.abc import Awaitable, Callable, Collection, Mapping
 from pathlib import Path
 
+from kubus import progress
 from kubus.actors.state.messages import MemberListRequest
 from kubus.api.addresses import supervisor_address
 from kubus.api.client import ApiClient
@@ -107,7 +108,7 @@ def remove(data_dir: Path, name: str, *, force: bool, timeout_s: float) -> None:
     with admin_lock(data_dir), exit_on_error(members.NoLeaderError, BusError, ValueError):
         check_removal(data_dir, name)  # again, because another command may have removed the other node of a role
         _run(data_dir, lambda client, directory: _remove_member(client, directory, name))
-        with connect_to_machines(data_dir) as cluster:
+        with progress.waiting(f"Waiting for the actors of {name} to stop"), connect_to_machines(data_dir) as cluster:
             with_machines(cluster, lambda found: _stop_actors(found, name))
         if "kubelet" in config.nodes[name].roles:
             run_with_api_client(data_dir, lambda api: machines.unregister_worker(api, name, (), time.time()))
@@ -124,9 +125,9 @@ async def _is_member(client: Client, directory: Directory, node: str) -> bool:
 
 async def _remove_member(client: Client, directory: Directory, node: str) -> None:
     if await _is_member(client, directory, node):
-        echo(f"Waiting for the datastore to remove state@{node}.", err=True)
         endpoints = roster_store.member_endpoints(directory)
-        await members.remove_member(client, endpoints, f"state@{node}", within_s=LEADER_TIMEOUT_S)
+        with progress.waiting(f"Waiting for the datastore to remove state@{node}"):
+            await members.remove_member(client, endpoints, f"state@{node}", within_s=LEADER_TIMEOUT_S)
 
 
 async def _stop_actors(found: Machines, node: str) -> None:
@@ -135,7 +136,6 @@ async def _stop_actors(found: Machines, node: str) -> None:
         if (machine := await found.of_node(node)) is None:
             return
         names = [child.name for child in (await found.status_of(machine)).actors if child.node == node]
-        echo(f"Waiting for the actors of {node} to stop.", err=True)
         for group in ([name for name in names if role_of(name) in LEASE_HOLDERS], names):
             for name in group:
                 await machine.request(HoldRequest(ACTOR_STOP_PREFIX + name, (name,), reason=f"{node} was removed"))
@@ -185,14 +185,13 @@ def _publish(
         supervisors = [with_server_name(f"tcp://{address}", actor) for address, actor in addresses]
         reached = [each for each in supervisors if await client.reaches(each, CONNECT_TIMEOUT_S)]
         stored = await roster_store.change_roster(client, endpoints, change, within_s=LEADER_TIMEOUT_S)
-        echo("Waiting for all machines to learn of the change.", err=True)
         for endpoint in reached:
             with contextlib.suppress(BusError):  # it may stop before it replies; otherwise, its next offer tells it
                 await client.request(endpoint, AnnounceRosterRequest(stored), timeout_s=FAREWELL_TIMEOUT_S)
         supervisor = Machine.local(client, directory.run_dir)
         return dict((await supervisor.request(AnnounceRosterRequest(stored), ANNOUNCE_TIMEOUT_S)).reasons)
 
-    return _run(data_dir, publish)
+    return _run(data_dir, publish, "Waiting for all machines to learn of the change")
 
 
 def print_missed(reasons: Mapping[str, str]) -> None:
@@ -200,9 +199,12 @@ def print_missed(reasons: Mapping[str, str]) -> None:
         echo(line, err=True)
 
 
-def _run[Result](data_dir: Path, work: Callable[[Client, Directory], Awaitable[Result]]) -> Result:
+def _run[Result](
+    data_dir: Path, work: Callable[[Client, Directory], Awaitable[Result]], title: str = "Waiting for the cluster"
+) -> Result:
     async def run() -> Result:
         with contextlib.closing(create_async_client(data_dir)) as client:
             return await work(client, load_actor_directory(data_dir, find_run_dir(data_dir)))
 
-    return asyncio.run(run())
+    with progress.waiting(title):
+        return asyncio.run(run())

@@ -9,6 +9,7 @@ from typing import Any
 
 import click
 
+from kubus import progress
 from kubus.cli.admin_lock import Scope, admin_lock
 from kubus.cli.nodes import member_reset
 from kubus.cli.parameter_types import ACTOR_NAME, SecondsRange
@@ -79,8 +80,8 @@ def add(name: str, data_dir: Path, timeout: float) -> None:
             fail(f"no state actor {name} in this cluster's config; valid names are {', '.join(endpoints)}")
         holds = (await Machine.local(client, require_running_cluster(data_dir)[0]).processes()).supervisor.holds
         if not any(hold.mode == "kill" and name in hold.names for hold in holds):
-            echo(f"Waiting for {name} to copy the datastore and become a voter.", err=True)
-            return await members.add_member(client, endpoints, name, within_s=timeout)
+            with progress.waiting(f"Waiting for {name} to copy the datastore and become a voter"):
+                return await members.add_member(client, endpoints, name, within_s=timeout)
         reply = await members.call_leader(client, endpoints, MemberListRequest(), within_s=LEADER_TIMEOUT_S)
         if any(member.name == name for member in reply.members):
             return reply
@@ -138,7 +139,8 @@ def _run_with_bus_client(data_dir: Path, work: Any, timeout_message: str = "the 
             return await work(client, endpoints)
 
     try:
-        return asyncio.run(call_with_client())
+        with progress.waiting("Waiting for the datastore"):
+            return asyncio.run(call_with_client())
     except NoLeaderError as error:
         return fail(f"the datastore has no leader: {error}", exits.NOT_READY)
     except DeadlineExceeded:

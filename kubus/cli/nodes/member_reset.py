@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING
 
 import click
 
+from kubus import progress
 from kubus.cli.admin_lock import Scope, admin_lock
 from kubus.cli.shared_options import data_dir_option, echo, fail, require_recorded_config
 from kubus.cluster import exits
@@ -59,8 +60,10 @@ def _reset_to_single_member(data_dir: Path, config: ClusterConfig, here: tuple[s
         echo(f"{', '.join(plan.lost)} will be removed. Writes that {plan.survivor} did not receive are lost.")
         if not yes and sys.stdin.isatty() and not click.confirm("Reset the cluster?"):
             fail("nothing was changed")
-        record = reset.begin_reset(data_dir, plan)
-    reset.finish_reset(data_dir, record)
+        with progress.waiting("Copying the datastore"):
+            record = reset.begin_reset(data_dir, plan)
+    with progress.waiting("Resetting the datastore"):
+        reset.finish_reset(data_dir, record)
     _print_next_steps(data_dir, record, config)
 
 

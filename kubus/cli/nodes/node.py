@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
+from kubus import progress
 from kubus.api.objects.node_pools import POOL_LABEL
 from kubus.cli.admin_lock import admin_lock
 from kubus.cli.parameter_types import NODE_NAME, PathType, SecondsRange
@@ -18,6 +19,7 @@ from kubus.cli.shared_options import (
     data_dir_option,
     echo,
     echo_data,
+    echo_wrapped,
     exit_on_error,
     fail,
     format_table,
@@ -177,7 +179,7 @@ def remove(name: str, data_dir: Path, timeout: float, force: bool, yes: bool) ->
     if is_for_pool:
         _run_with_api_client(data_dir, lambda api: removal.wait_until_removed(api, name, timeout, echo))
     if is_local and (kept := describe_kept_node_data(data_dir, name)):
-        echo_data(kept, err=True)
+        echo_wrapped(kept, err=True)
     echo(f"{name} is removed")
 
 
@@ -233,7 +235,8 @@ def image(output: Path | None) -> None:
     with exit_on_provider_error():
         name = node_image.build(print_note)
         if output is not None:
-            node_image.export(name, output)
+            with progress.waiting(f"Writing {output}"):
+                node_image.export(name, output)
     echo_data(name)
 
 
@@ -257,7 +260,11 @@ def _wait_for_local_node(data_dir: Path, name: str) -> None:
             actors = fetch_status(blocking, run_dir, memory=False).actors
             check_actors_are_starting(data_dir, [actor for actor in actors if actor.node == name])
 
-        _run_with_api_client(data_dir, lambda api: wait_until_node_ready(api, name, NODE_READY_TIMEOUT_S, check_actors))
+        async def wait(api: Any) -> None:
+            with progress.waiting(f"Waiting until {name} is Ready"):
+                await wait_until_node_ready(api, name, NODE_READY_TIMEOUT_S, check_actors)
+
+        _run_with_api_client(data_dir, wait)
 
 
 def _create_local_node(data_dir: Path, name: str, like: str | None) -> None:
@@ -287,7 +294,7 @@ def _call_supervisor(data_dir: Path, request: Any, timeout_s: float) -> None:
     from kubus.cli.running_cluster import open_bus_client, supervisor_endpoint
 
     run_dir, _ = require_running_cluster(data_dir)
-    with open_bus_client() as blocking:
+    with progress.waiting("Waiting for the supervisor to change the nodes"), open_bus_client() as blocking:
         blocking.request(supervisor_endpoint(run_dir), request, timeout_s=timeout_s)
 
 

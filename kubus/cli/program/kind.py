@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING
 import click
 from click.core import ParameterSource
 
+from kubus import progress
 from kubus.cli.parameter_types import ANY_TEXT, OPTIONAL_PATH, PathType
 from kubus.cli.program.kind_conventions import QUIET_KEY, KindGroup, log
 from kubus.cli.shared_options import DATA_DIR_KEY, echo_data, join_cluster_namespaces
@@ -309,10 +310,11 @@ def export_logs(directory: Path | None, name: str) -> None:
     if has_provider(data_dir):
         from kubus.cli.provider.kind import fetched_logs
 
-        with fetched_logs(data_dir) as copy:
+        with progress.waiting("Copying the logs"), fetched_logs(data_dir) as copy:
             clusters.export_logs(name, copy, directory, _version_line())
     else:
-        clusters.export_logs(name, data_dir, directory, _version_line())
+        with progress.waiting("Copying the logs"):
+            clusters.export_logs(name, data_dir, directory, _version_line())
 
 
 @command.group("load")
@@ -382,7 +384,8 @@ def _import_archives(data_dir: Path, nodes: list[str], archives: Sequence[Path])
 
     for archive in archives:
         try:
-            images = image_commands.import_archive_sync(data_dir, str(archive.absolute()), nodes)
+            with progress.waiting("Loading the image into the nodes"):
+                images = image_commands.import_archive_sync(data_dir, str(archive.absolute()), nodes)
         except image_commands.ImageCommandError as error:
             raise KindError(f"failed to load image: {error}") from error
         for image in images:

@@ -8,6 +8,7 @@ from typing import Any
 
 import click
 
+from kubus import progress
 from kubus.cli.shared_options import echo
 from kubus.cluster import exits
 from kubus.kind import KindError
@@ -23,6 +24,7 @@ def log(message: str) -> None:
 def _set_quiet(context: click.Context, _: click.Parameter | None, is_quiet: bool) -> None:
     if is_quiet and not context.meta.get(QUIET_KEY):
         context.meta[QUIET_KEY] = True
+        progress.enable(None)
         context.find_root().with_resource(contextlib.redirect_stderr(io.StringIO()))
 
 

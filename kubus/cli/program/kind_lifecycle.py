@@ -17,6 +17,7 @@ from pathlib import Path
 
 import click
 
+from kubus import progress
 from kubus.api.config import ClusterConfig
 from kubus.cli.program.kind_conventions import VERBOSITY_KEY, log
 from kubus.cli.shared_options import DATA_DIR_KEY, exit_on_error, fail, prepare_real_nodes
@@ -45,6 +46,7 @@ class _KindReport(ConsoleReport):
             super().actor(name, what, detail)
 
     def ready(self, facts: dict[str, str]) -> None:
+        self.phases.close()
         self.note(f" Ready after {facts['seconds']}s: {facts['server']}, {facts['nodes']}")
 
 
@@ -235,6 +237,7 @@ def _succeeds_in_child(data_dir: Path, work: Callable[[], None]) -> bool:
     status = exits.FAILURE
     try:
         signal.signal(signal.SIGTERM, signal.SIG_DFL)
+        progress.enable(sys.stderr)
         status = exits.OK if _succeeds(data_dir, work) else exits.FAILURE
     finally:
         os._exit(status)

@@ -21,7 +21,7 @@ def command(data_dir: Path, arguments: tuple[str, ...]) -> None:
 
     If you have installed Kubus with the extra `kubectl`, the command runs the kubectl of that extra. pipx and `uv tool`
     do not put that kubectl on the PATH. Without the extra, the command runs the kubectl on your PATH. The command
-    ignores $KUBECONFIG, and exits with kubectl's status. Put --name or --data-dir before kubectl's own arguments.
+    exits with kubectl's status. Put --name or --data-dir before kubectl's own arguments.
     """
     if (program := kubectl.find_extra() or kubectl.find_kubectl()) is None:
         fail(f"kubectl is not installed: {kubectl.INSTALL_ADVICE}")

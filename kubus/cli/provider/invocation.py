@@ -11,21 +11,14 @@ import click
 
 from kubus.cli import ARGUMENTS_KEY
 from kubus.cli.parameter_types import PathType
-from kubus.cli.shared_options import NAME_KEY, echo
+from kubus.cli.shared_options import NAME_KEY, command_name, echo
 from kubus.cluster import exits
 from kubus.cluster.provider import NODE_VARIABLE, record, resources
 from kubus.cluster.provider.docker import ProviderError
 from kubus.cluster.provider.record import Machine
 from kubus.cluster.provider.session import Session, forwarding_signals
 
-PASSED_VARIABLES = ("NO_COLOR", "TERM", "KUBUS_LOCK_TIMEOUT", "SOURCE_DATE_EPOCH")
-
-
-def command_name(context: click.Context) -> str:
-    """Return a name such as "snapshot save", also if the user typed an alias."""
-    if context.parent is None:
-        return ""
-    return f"{command_name(context.parent)} {context.command.name}".strip()
+PASSED_VARIABLES = ("NO_COLOR", "TERM", "KUBUS_LOCK_TIMEOUT", "KUBUS_QUIET_WAITS", "SOURCE_DATE_EPOCH")
 
 
 def typed_values(context: click.Context) -> dict[str, Any]:

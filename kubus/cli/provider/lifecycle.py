@@ -7,9 +7,10 @@ import time
 from collections.abc import Callable, Iterator
 from pathlib import Path
 
+from kubus import progress
 from kubus.api.addresses import nodes_of_role
 from kubus.api.config import ClusterConfig
-from kubus.cli.shared_options import echo, echo_data, fail
+from kubus.cli.shared_options import echo, echo_wrapped, fail
 from kubus.cluster import exits, named_clusters
 from kubus.cluster.keys import kubeconfig
 from kubus.cluster.locking.machine_lock import LockError
@@ -79,7 +80,8 @@ def stay_in_foreground(data_dir: Path) -> None:
     signal.signal(signal.SIGTERM, signal.default_int_handler)
     with exit_on_provider_error():
         try:
-            docker.run("wait", *resources.running_containers(record.load(data_dir)).values())
+            with progress.enabled(None):
+                docker.run("wait", *resources.running_containers(record.load(data_dir)).values())
         except KeyboardInterrupt:
             down(data_dir, resources.STOP_TIMEOUT_S)
 
@@ -95,7 +97,7 @@ def down(data_dir: Path, timeout_s: float, *, must_be_running: bool = True) -> N
 def print_purge_plan(data_dir: Path) -> None:
     with exit_on_provider_error(), lifecycle.locked(data_dir, print_note) as cluster:
         steps = ["\n    ".join([f"remove the Docker {name}", *data]) for name, data in cluster.objects().items()]
-    echo_data("\n  ".join(["A purge would:", *steps, f"delete {data_dir}"]))
+    echo_wrapped("\n  ".join(["A purge would:", *steps, f"delete {data_dir}"]))
     echo("Nothing was changed.")
 
 
@@ -138,7 +140,7 @@ def _has_volume_data(cluster: lifecycle.LockedCluster, objects: dict[str, list[s
 
 def print_data_of(subject: str, data: list[str]) -> None:
     text = "\n  ".join([f"{subject}, with this data:", *data])
-    echo_data(text if data else f"{subject}.", err=True)
+    echo_wrapped(text if data else f"{subject}.", err=True)
 
 
 def describe_status(data_dir: Path) -> str:

@@ -3,8 +3,7 @@
 import click
 from click.core import ParameterSource
 
-from kubus.cli.provider.invocation import command_name
-from kubus.cli.shared_options import fail
+from kubus.cli.shared_options import command_name, fail
 from kubus.cluster import exits
 
 # A key is a command, a group of commands, or a command with an option.

@@ -12,10 +12,10 @@ import click
 
 from kubus.cli.nodes.image_cache import refuse_empty_variable
 from kubus.cli.provider.images import build_image, import_image, on_each_worker, prune_images, remove_image
-from kubus.cli.provider.invocation import Invocation, command_name
+from kubus.cli.provider.invocation import Invocation
 from kubus.cli.provider.lifecycle import exit_on_provider_error, print_data_of, print_note
 from kubus.cli.provider.refusals import refuse_if_unavailable
-from kubus.cli.shared_options import echo
+from kubus.cli.shared_options import command_name, echo
 from kubus.cluster import exits
 from kubus.cluster.provider import FORWARDED_VARIABLE, daemon, host_checks, lifecycle, record, sockets
 from kubus.cluster.provider.docker import ProviderError

@@ -5,6 +5,7 @@ from pathlib import Path
 
 import click
 
+from kubus import progress
 from kubus.actors.state.snapshots.archive import Archive
 from kubus.cli.provider.invocation import Invocation
 from kubus.cli.provider.lifecycle import exit_on_provider_error, print_note
@@ -46,7 +47,8 @@ def save(call: Invocation) -> int:
                 fail(f"{output} was not written, because {machine.name} was not saved", failure)
         archives = list(map(read_snapshot, files.values()))
         left_out = cluster.data_outside_snapshots()
-        snapshots.pack(output, cluster.record, files, left_out)
+        with progress.waiting(f"Writing {output}"):
+            snapshots.pack(output, cluster.record, files, left_out)
         size = inventory.format_size(sum(file.stat().st_size for file in files.values()))
         echo(f"Saved {output}: revision {archives[0].manifest.revision}, {', '.join(files)}, {size}.")
         contents = snapshots.merge_inventories([each.manifest.inventory for each in archives], left_out)
@@ -61,7 +63,8 @@ def restore(file: Path, data_dir: Path, *, has_images: bool) -> None:
     with exit_on_provider_error(), exit_on_error(RestoreError, OSError):
         _refuse_machine_options(click.get_current_context())
         with snapshots.unpacked(file) as snapshot:
-            archives = list(map(read_snapshot, snapshot.files.values()))  # finds damage before anything is created
+            with progress.waiting(f"Reading {file}"):
+                archives = list(map(read_snapshot, snapshot.files.values()))  # finds damage before anything is created
             check_is_same_cluster(archives[0], data_dir)
             volumes = restoration.restore(snapshot, data_dir, print_note, has_images=has_images)
             manifest = archives[0].manifest

@@ -40,7 +40,7 @@ from kubus.cluster.client.method_calls import (
 from kubus.cluster.client.pool import ConnectionPool
 from kubus.cluster.client.targets import OMITTED, Omitted, parse_target
 from kubus.cluster.client.time_limits import TimeLimitError, requests_within, with_deadline
-from kubus.cluster.named_clusters import DEFAULT_NAME, address_cluster, data_dir_for, describe_not_running
+from kubus.cluster.named_clusters import address_cluster, data_dir_for, describe_not_running, implied_data_dir
 from kubus.runtime.objects import Object, ReadOnlyObject, ResourceName
 from kubus.runtime.supervisor.datadir import has_provider, lock_holder_pid
 from kubus.runtime.supervisor.messages import SUPERVISOR_NAME, ChildStatus, Status, StatusRequest
@@ -533,7 +533,7 @@ def select_data_dir(data_dir: str | os.PathLike[str] | None, name: str | None) -
     if name is not None:
         data_dir = data_dir_for(name)
     elif data_dir is None:
-        data_dir = os.environ.get("KUBUS_DATA_DIR") or data_dir_for(os.environ.get("KUBUS_NAME") or DEFAULT_NAME)
+        data_dir = implied_data_dir()
     return Path(data_dir)
 
 

@@ -7,14 +7,12 @@ files that kubectl has rewritten. The merge edits YAML nodes, so that every othe
 import base64
 from typing import Any
 
-from kubus.api.certificate_fields import is_same_ca
+from kubus.api.certificate_fields import is_issued_by_kubus, is_same_ca
 from kubus.runtime.user_files.documents import LARGE_SETTINGS, parse_document, parse_root
 from kubus.runtime.user_files.files import UserFileError
 from kubus.runtime.user_files.syntax import find_comments
 from kubus.runtime.user_files.writing import dump_nodes, dump_yaml, string_node
 
-# The common name kubus-ca in DER. The supervisor uses this module, and must not load the cryptography library.
-ISSUER = b"\x06\x03\x55\x04\x03\x0c\x08kubus-ca"
 SECTIONS = {"clusters": "cluster", "users": "user", "contexts": "context"}  # and the field of their entries
 MANAGED_FIELDS = {
     "cluster": {"certificate-authority-data", "server"},
@@ -201,7 +199,7 @@ def _certificate(field: str, entry: dict[str, Any]) -> bytes:
 
 def _has_kubus_certificate(field: str, entry: dict[str, Any]) -> bool:
     try:
-        return ISSUER in base64.b64decode(_certificate(field, entry).split(b"-----")[2])
+        return is_issued_by_kubus(_certificate(field, entry))
     except LookupError, TypeError, ValueError:
         return False
 

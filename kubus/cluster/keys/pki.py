@@ -25,6 +25,7 @@ from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
 from kubus.api.addresses import address_for_pods, is_unspecified, kubelet_names, nodes_gateway, nodes_of_role
 from kubus.api.authorities import CA_LIFETIME, is_ca_due, renewed_ca
+from kubus.api.certificate_fields import CA_NAME
 from kubus.api.config import ClusterConfig
 from kubus.api.machine.own_address import own_address
 from kubus.api.machine.state_inventory import ENCRYPTION_IN_USE
@@ -84,7 +85,7 @@ def ensure_pki(data_dir: Path, config: ClusterConfig, options: RenewalOptions | 
     is_new = not path_exists(pki.ca_key) and not find_paths(Path(data_dir), ENCRYPTION_IN_USE.pattern)
     if is_new and not encryption.read(pki.directory):
         encryption.write(pki.directory, encryption.initial_config(when.now))
-    ca = _ensure_ca(pki, "ca", "kubus-ca", when)
+    ca = _ensure_ca(pki, "ca", CA_NAME, when)
     _ensure_leaf_certificate(ca, "apiserver", _subject_name("kube-apiserver"), serving_certificate_names(config))
     kubelets = kubelet_names(config, config.nodes) + [own_address()]
     _ensure_leaf_certificate(ca, "kubelet", _subject_name("kubelet"), dict.fromkeys(kubelets))

@@ -8,6 +8,7 @@ An ordinary user installs through sudo. A failure, such as no apt, no sudo, no n
 raises `InstallError` with a one-line remedy.
 """
 
+import contextlib
 import os
 import shutil
 import subprocess
@@ -15,6 +16,7 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
+from kubus import progress
 from kubus.node.machine import CNI_PLUGINS, find_busybox, find_cni_dir
 from kubus.path_checks import is_directory
 from kubus.runtime.system.command import find_program
@@ -263,10 +265,17 @@ def _run_apt_get(*arguments: str) -> None:
     environment = os.environ | variables
     if os.geteuid() != 0:  # sudo resets the environment
         command = ["sudo", "env", *map("=".join, variables.items()), *command]
+    may_prompt = os.geteuid() != 0  # a display would draw over sudo's question
     try:
-        response = subprocess.run(
-            command, env=environment, stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=APT_TIMEOUT_S
-        )
+        with contextlib.nullcontext() if may_prompt else progress.waiting(f"Waiting for apt-get {arguments[0]}"):
+            response = subprocess.run(
+                command,
+                env=environment,
+                stdin=subprocess.DEVNULL,
+                capture_output=True,
+                text=True,
+                timeout=APT_TIMEOUT_S,
+            )
     except subprocess.TimeoutExpired as error:
         raise InstallError(f"apt-get {arguments[0]} did not finish in {APT_TIMEOUT_S:.0f} s") from error
     if response.returncode:

@@ -8,6 +8,7 @@ import time
 from collections.abc import Callable
 from typing import Any
 
+from kubus import progress
 from kubus.api.client import ApiClient
 from kubus.api.errors import ApiError
 from kubus.api.meta import key_of
@@ -43,22 +44,24 @@ async def drain(api: ApiClient, node: str, *, force: bool, within_s: float, repo
     deadline, reported = time.monotonic() + within_s, set()
     refused: dict[str, str] = {}
     backoff = ExponentialBackoff(FIRST_POLL_INTERVAL_S, POLL_INTERVAL_S)
-    while pods:
-        for pod in pods:
-            if "deletionTimestamp" in pod["metadata"]:
-                continue
-            if refusal := await _evict(api, pod):
-                if refused.get(key_of(pod)) != refusal:
-                    report(f"cannot evict {key_of(pod)} yet; will retry: {refusal}")
-                refused[key_of(pod)] = refusal
-            elif key_of(pod) not in reported:
-                reported.add(key_of(pod))
-                report(f"evicting {key_of(pod)}")
-        if time.monotonic() > deadline:
-            left = "; ".join(f"{key_of(pod)}: {refused.get(key_of(pod), 'has not ended yet')}" for pod in pods)
-            raise DrainError(f"Pods are still on the node after {within_s:g} s: {left}")
-        await asyncio.sleep(backoff.step())
-        pods = await _list_pods_to_evict(api, node)
+    with progress.waiting(f"Waiting for the Pods to leave {node}", total=len(pods)) as work:
+        while pods:
+            work.completed = max((work.total or 0) - len(pods), 0)
+            for pod in pods:
+                if "deletionTimestamp" in pod["metadata"]:
+                    continue
+                if refusal := await _evict(api, pod):
+                    if refused.get(key_of(pod)) != refusal:
+                        report(f"cannot evict {key_of(pod)} yet; will retry: {refusal}")
+                    refused[key_of(pod)] = refusal
+                elif key_of(pod) not in reported:
+                    reported.add(key_of(pod))
+                    report(f"evicting {key_of(pod)}")
+            if time.monotonic() > deadline:
+                left = "; ".join(f"{key_of(pod)}: {refused.get(key_of(pod), 'has not ended yet')}" for pod in pods)
+                raise DrainError(f"Pods are still on the node after {within_s:g} s: {left}")
+            await asyncio.sleep(backoff.step())
+            pods = await _list_pods_to_evict(api, node)
 
 
 async def _list_pods_to_evict(api: ApiClient, node: str) -> list[dict[str, Any]]:

@@ -10,6 +10,7 @@ import time
 from collections.abc import Callable
 from dataclasses import dataclass
 
+from kubus import progress
 from kubus.api.client import ApiClient
 from kubus.api.objects.node_pools import SUPERVISOR, machine_creator, pool_of
 from kubus.api.objects.node_volumes import DISCARD_VOLUMES, volumes_only_on
@@ -111,12 +112,16 @@ async def wait_until_removed(api: ApiClient, name: str, within_s: float, report:
     selector = f"involvedObject.kind=Node,involvedObject.name={name},type=Warning"
     earlier = (await api.list("events", field_selector=selector))["items"]
     earlier_versions = {event["metadata"]["resourceVersion"] for event in earlier}
-    while await machines.get_node_readiness(api, name) is not None:
-        for event in (await api.list("events", field_selector=selector))["items"]:
-            if event["metadata"]["resourceVersion"] not in earlier_versions and event.get("message") not in reported:
-                reported.add(event.get("message"))
-                report(f"warning: {event.get('message')}")
-        if time.monotonic() > deadline:
-            advice = f"The pool controller keeps retrying; see `kubectl describe node {name}`"
-            raise RemovalError(f"the pool has not removed {name} after {within_s:g} s. {advice}")
-        await asyncio.sleep(POLL_INTERVAL_S)
+    with progress.waiting(f"Waiting for the pool to remove {name}"):
+        while await machines.get_node_readiness(api, name) is not None:
+            for event in (await api.list("events", field_selector=selector))["items"]:
+                if (
+                    event["metadata"]["resourceVersion"] not in earlier_versions
+                    and event.get("message") not in reported
+                ):
+                    reported.add(event.get("message"))
+                    report(f"warning: {event.get('message')}")
+            if time.monotonic() > deadline:
+                advice = f"The pool controller keeps retrying; see `kubectl describe node {name}`"
+                raise RemovalError(f"the pool has not removed {name} after {within_s:g} s. {advice}")
+            await asyncio.sleep(POLL_INTERVAL_S)

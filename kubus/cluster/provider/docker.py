@@ -11,6 +11,7 @@ import subprocess
 from collections.abc import Sequence
 from typing import Any, NamedTuple
 
+from kubus import progress
 from kubus.cluster import exits
 
 DAEMON_TIMEOUT_S = 10.0  # Docker Desktop needs a few seconds to wake from its resource saver mode
@@ -50,14 +51,15 @@ def run(*words: str, stdin: bytes = b"", holding: Sequence[int] = (), timeout_s:
     The process inherits the locks in `holding`. It survives a kill of this one, so the next command waits for it.
     """
     try:
-        done = subprocess.run(
-            command(*words),
-            input=stdin,
-            capture_output=True,
-            timeout=timeout_s,
-            pass_fds=holding,
-            start_new_session=bool(holding),
-        )
+        with progress.waiting(f"Waiting for docker {words[0]}"):
+            done = subprocess.run(
+                command(*words),
+                input=stdin,
+                capture_output=True,
+                timeout=timeout_s,
+                pass_fds=holding,
+                start_new_session=bool(holding),
+            )
     except subprocess.TimeoutExpired:
         raise ProviderError(f"`docker {words[0]}` did not finish in {timeout_s:g} s") from None
     if done.returncode:

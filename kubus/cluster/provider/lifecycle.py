@@ -17,6 +17,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor, as_completed
 from pathlib import Path
 
+from kubus import progress
 from kubus.api.addresses import Address, connectable_address
 from kubus.api.config import ClusterConfig, PortMappingConfig
 from kubus.cluster import exits, named_clusters
@@ -118,7 +119,9 @@ class LockedCluster:
         self.record = recorded
         self._data_dir, self._docker, self._report = data_dir, creator, report
 
-    def up(self, config: ClusterConfig | None, image: str | None, progress: Reporter, *, is_port_fixed: bool) -> None:
+    def up(
+        self, config: ClusterConfig | None, image: str | None, on_progress: Reporter, *, is_port_fixed: bool
+    ) -> None:
         """Start the cluster, after any upgrade or change of its config. A config that does not start is undone."""
         self._check_can_start()
         recorded, settings = self.record, None
@@ -136,12 +139,12 @@ class LockedCluster:
             self._begin_change(settings)
         recorded.check_image_is_supported()
         try:
-            self._start_machines(progress, is_port_fixed=is_port_fixed)
+            self._start_machines(on_progress, is_port_fixed=is_port_fixed)
         except ProviderError as error:
             if not recorded.fallback:
                 raise
             self._report(f"Returning to the previous config, because {error}")
-            self._undo_change(progress)
+            self._undo_change(on_progress)
             raise ProviderError(f"the cluster runs with its previous config, because {error}", error.status) from error
         if recorded.history and recorded.history.fallback:
             recorded.history.fallback = None
@@ -159,11 +162,11 @@ class LockedCluster:
         if is_replaced:
             self._report("Replacing containers to change the config. Their data is kept, and all Pods restart.")
 
-    def _undo_change(self, progress: Reporter) -> None:
+    def _undo_change(self, on_progress: Reporter) -> None:
         reconfiguration.revert(self.record)
         self.save()
         try:
-            self._start_machines(progress)
+            self._start_machines(on_progress)
         except ProviderError as error:
             raise ProviderError(
                 "the previous config did not start either; remove the cause, and repeat the command. The volumes "
@@ -313,7 +316,7 @@ class LockedCluster:
                 f"kept it in the container {self.record.container(machine)}, which has been removed."
             )
 
-    def _start_machines(self, progress: Reporter, *, is_port_fixed: bool = False) -> None:
+    def _start_machines(self, on_progress: Reporter, *, is_port_fixed: bool = False) -> None:
         """Create and start what is missing, and wait until every machine is ready."""
         recorded = self.record
         for name in [machine.name for machine in recorded.machines if machine.has_left]:
@@ -338,12 +341,12 @@ class LockedCluster:
         count = max(
             (n for n, machine in enumerate(recorded.machines, 1) if machine.has_joined), default=len(containers)
         )
-        for machine in self._start_supervisors(recorded.machines[:count], containers[:count], progress):
+        for machine in self._start_supervisors(recorded.machines[:count], containers[:count], on_progress):
             if machine is recorded.machines[0]:
                 self._write_kubeconfig(containers[0])
         self.mark_joined(recorded.machines[:count])
         for machine, container in zip(recorded.machines[count:], containers[count:], strict=True):
-            self._join(machine, container, progress)
+            self._join(machine, container, on_progress)
 
     def stop(self, timeout_s: float) -> bool:
         """Stop the containers, and return whether any ran."""
@@ -399,16 +402,17 @@ class LockedCluster:
             self.save()
         self._join(machine, self.start_container(machine, self.prepare_containers()), self._report)
 
-    def _join(self, new: Machine, container: str, progress: Reporter) -> None:
+    def _join(self, new: Machine, container: str, on_progress: Reporter) -> None:
         """Start an added worker, with the images of the others."""
         from kubus.cluster.provider.image_transfer import copy_images  # loads protobuf
 
         workers = [each.name for each in self.record.machines if each.has_joined and each.has_role("kubelet")]
         running = resources.running_containers(self.record)
-        copy_images({name: running[name] for name in workers if name in running}, new.name, container)
+        with progress.waiting(f"Copying the images to {new.name}"):
+            copy_images({name: running[name] for name in workers if name in running}, new.name, container)
         for name in sorted(set(workers) - running.keys()):
             self._report(f"Warning: {name} is not running, so {new.name} lacks any image that only it has.")
-        self.mark_joined([*self._start_supervisors([new], [container], progress)])
+        self.mark_joined([*self._start_supervisors([new], [container], on_progress)])
 
     def mark_joined(self, machines: Sequence[Machine]) -> None:
         for machine in machines:
@@ -512,7 +516,7 @@ class LockedCluster:
             self.save()
 
     def _start_supervisors(
-        self, machines: Sequence[Machine], containers: Sequence[str], progress: Reporter
+        self, machines: Sequence[Machine], containers: Sequence[str], on_progress: Reporter
     ) -> Iterator[Machine]:
         """Yield each machine when it is ready.
 
@@ -523,7 +527,8 @@ class LockedCluster:
             known.update(verification.load(self.record.daemon_id))
         network = self._host_network()
         variables = {verification.VARIABLE: " ".join(known), **network.node_variables(self.record)}
-        with ThreadPoolExecutor(len(machines)) as threads, contextlib.ExitStack() as clients:
+        starting = progress.waiting("Starting the nodes in their containers", total=len(machines))
+        with starting as work, ThreadPoolExecutor(len(machines)) as threads, contextlib.ExitStack() as clients:
             starts = {}
             for machine, container in zip(machines, containers, strict=True):
                 admitted = boundary.node_variables(self.record.requested, machine)
@@ -541,7 +546,8 @@ class LockedCluster:
                         verified.add(line.removeprefix(verification.LINE_PREFIX))
                     else:
                         self._report(f"{machine.name}: {line}")
-                progress(f"{machine.name} is ready in the container {self.record.container(machine)}.")
+                on_progress(f"{machine.name} is ready in the container {self.record.container(machine)}.")
+                work.advance()
                 yield machine
         if new := verified - known:  # they replace those of an earlier image or kernel
             with self._without_failing_for_cache():

@@ -16,6 +16,7 @@ from pathlib import Path
 
 import msgspec
 
+from kubus import progress
 from kubus.api.machine.data_dir_location import is_vacated
 from kubus.api.machine.network import instance_id, instance_id_at
 from kubus.cluster.keys.child_process import ChildProcess, ForkedTaskError
@@ -199,7 +200,8 @@ def _start_namespaces(data_dir: Path, say: Callable[[str], None]) -> Namespaces:
     (directory / "log").mkdir(parents=True, exist_ok=True)
     deletion.remove_tree(directory / ROOTLESSKIT_STATE_DIR, inside=directory)
     try:
-        ChildProcess([lambda: _create_namespaces(data_dir, say)]).wait()  # this process stays outside
+        with progress.waiting("Starting RootlessKit"):
+            ChildProcess([lambda: _create_namespaces(data_dir, say)]).wait()  # this process stays outside
     except ForkedTaskError as error:
         stop(data_dir)
         raise RootlessError(str(error)) from error

@@ -150,6 +150,7 @@ def _serve_locked_data_dir(data_dir: DataDir, up_options: UpOptions, report: Pro
         link = ForkServerClient(
             data_dir.path / "logs" / "warm-parent.log", modules_to_preload(up_options.config, up_options.here)
         )
+    report.phase("Preparing the data directory")
     with contextlib.ExitStack() as stack:
         try:
             up_options, composition, run_dir = _prepare_startup(data_dir.path, up_options, report)

@@ -2,7 +2,7 @@
 
 With --detach, the supervisor writes its reports to a pipe as JSON lines, and the foreground process prints them.
 
-Each event is one line and there are no progress bars, so the output also reads well in a log. Color is used only on a
+A terminal shows the phases of the start as steps, and a log gets a line for each actor. Color is used only on a
 terminal, and never with NO_COLOR (https://no-color.org).
 """
 
@@ -10,14 +10,15 @@ import json
 import os
 import shlex
 import sys
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import IO, Any, Protocol
 
+from kubus import progress
 from kubus.cluster import exits
 from kubus.cluster.machine import kubectl
 from kubus.cluster.named_clusters import address_cluster
-from kubus.runtime.printable import printable_lines
+from kubus.runtime.printable import printable_lines, terminal_columns, wrap
 from kubus.runtime.system.full_disk import is_disk_full_error
 
 LOGS_ADVICE = "\nThe logs are in"  # begins the last line of a failure
@@ -35,11 +36,13 @@ ASCII_SYMBOLS = {"✓": "+", "✗": "x", "!": "!"}  # for terminals without Unic
 class ProgressReport(Protocol):
     """A destination for progress reports. `facts` holds the named values of the final summary.
 
-    A note is something that the user should know. Progress is a routine step, which a quiet report omits.
+    A note is something that the user should know. Progress is a routine step, which a quiet report omits. A phase lasts
+    until the next one or the result, and may wait for `actors` to serve.
     """
 
     def note(self, text: str) -> None: ...
     def progress(self, text: str) -> None: ...
+    def phase(self, title: str, actors: Sequence[str] = ()) -> None: ...
     def actor(self, name: str, what: str, detail: str) -> None: ...
     def ready(self, facts: dict[str, str]) -> None: ...
     def failed(self, message: str, status: int) -> None: ...
@@ -52,6 +55,8 @@ class ConsoleReport:
         self._out = out or sys.stdout
         self._coloured = self._out.isatty() and not os.environ.get("NO_COLOR")
         self._unicode = "utf" in (getattr(self._out, "encoding", "") or "").lower()
+        self.phases = progress.Phases()
+        self._awaited: list[str] = []
         self.status = 0
         self.is_ready = False
         self.is_quiet = False
@@ -67,9 +72,17 @@ class ConsoleReport:
         if not self.is_quiet:
             self._print(text)
 
+    def phase(self, title: str, actors: Sequence[str] = ()) -> None:
+        self.phases.current.detail, self._awaited = "", list(actors)
+        self.phases.begin(title, len(actors) or None)
+
     def actor(self, name: str, what: str, detail: str) -> None:
         self.has_logs = True
-        if what in UNPRINTED_STATES:
+        if what == "serving" and name in self._awaited:
+            self._awaited.remove(name)
+            self.phases.current.advance()
+            self.phases.current.detail = next(iter(self._awaited), "")
+        if what in UNPRINTED_STATES or (what == "serving" and not self.is_ready and progress.can_redraw()):
             return
         mark, colour = STATE_SYMBOLS.get(what, ("·", "0"))
         if not self._unicode:
@@ -80,6 +93,7 @@ class ConsoleReport:
 
     def ready(self, facts: dict[str, str]) -> None:
         self.is_ready = True
+        self.phases.close()
         self.on_running()
         self.progress(f"\nReady in {facts['seconds']} s: {facts['server']}, {facts['nodes']}.")
         if notice := facts.get("notice"):
@@ -91,6 +105,7 @@ class ConsoleReport:
 
     def failed(self, message: str, status: int) -> None:
         self.status = status
+        self.phases.fail()
         if status == exits.NOT_READY:
             self.on_running()
         has_logs = status == exits.NOT_READY or (status == exits.FAILURE and self.has_logs)
@@ -107,7 +122,8 @@ class ConsoleReport:
 
     def _write_line(self, line: str, out: IO[str]) -> None:
         try:
-            print(line if self.data_dir is None else address_cluster(line, self.data_dir), file=out, flush=True)
+            line = line if self.data_dir is None else address_cluster(line, self.data_dir)
+            print(wrap(line, terminal_columns(out)), file=progress.sharing(out), flush=True)
         except OSError as error:
             if not is_disk_full_error(error):  # if the output's disk is full, drop the line and keep running
                 raise
@@ -124,6 +140,9 @@ class PipeReport:
 
     def progress(self, text: str) -> None:
         self._send("progress", text)
+
+    def phase(self, title: str, actors: Sequence[str] = ()) -> None:
+        self._send("phase", title, actors)
 
     def actor(self, name: str, what: str, detail: str) -> None:
         self._send("actor", name, what, detail)

@@ -379,6 +379,7 @@ async def _run_readiness_checks(
     with closing(create_bus_client(cluster.data_dir, config, up_options.here, BUS_SENDER_NAME)) as client:
         deadline = time.monotonic() + max(_ready_deadline_s(config), up_options.min_ready_timeout_s)
         excuses = excuses_of(config)
+        report.phase("Starting the API", sorted(filter(_serves_api, observer.waiting)))
         readiness = ReadinessWaiter(client, directory.work_of_role("apiserver"), deadline, excuses)
         reporter = spawn(other_machines.report_unreachable(client, directory, report.progress), "who is missing")
         try:
@@ -398,6 +399,7 @@ async def _run_readiness_checks(
         )
         path = _write_kubeconfig(cluster.data_dir, nodes)
         server = kubeconfig.server_url(cluster.data_dir, config, up_options.here)
+        report.phase("Starting the nodes and controllers", sorted(observer.waiting))
         report.progress(f"API ready after {api_after_s:.2f} s at {server}")
         names = node_names(without_pool_nodes(config), up_options.here)
         if NO_POD_CIDR_REASON not in excuses:  # the test sandbox needs an address
@@ -415,6 +417,7 @@ async def _run_readiness_checks(
             report.note(note)
         _write_kubeconfig(cluster.data_dir, nodes)  # every API server's port is known by now
         if observer.has_pending_manifests:
+            report.phase("Applying the manifests")
             report.note(await _apply_manifests(config.manifests or [], readiness, observer, report))
         facts = {
             "seconds": f"{time.monotonic() - up_options.begun:.2f}",
@@ -425,6 +428,10 @@ async def _run_readiness_checks(
             "notice": describe_simulation(config),
         }
         report.ready(facts)
+
+
+def _serves_api(actor: str) -> bool:
+    return actor.partition("@")[0] in ("state", "apiserver", "balancer")
 
 
 async def _check_sandboxes(
@@ -491,7 +498,7 @@ async def _wait_for_pools(
     from kubus.api.client import ApiClient
     from kubus.cluster.up.pool_readiness import wait_for_minimum_pool_sizes
 
-    report.note(f"Waiting for the nodes of the pools: {', '.join(config.pools)}")
+    report.phase(f"Waiting for the nodes of the pools: {', '.join(config.pools)}")
     api, since_s = ApiClient(readiness.client, readiness.endpoints), time.time() - (time.monotonic() - up_options.begun)
     return await wait_for_minimum_pool_sizes(api, config.pools, nodes.is_serving, readiness.deadline, since_s)
 

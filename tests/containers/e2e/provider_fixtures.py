@@ -30,6 +30,6 @@ def laptop(desktop: Laptop) -> Iterator[Laptop]:
     """After each test, a purge must leave exactly the canaries."""
     before = desktop.docker_objects()
     yield desktop
-    desktop.type("kubus down --purge --yes; kubus kind delete clusters --all; rm -f kubeconfig")
+    desktop.type("kubus down --purge --yes --name default; kubus kind delete clusters --all; rm -f kubeconfig")
     assert desktop.docker_objects() == before
     assert list(desktop.home.glob(".local/share/*")) == []

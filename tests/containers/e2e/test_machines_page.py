@@ -78,6 +78,9 @@ def test_a_worker_is_removed_and_a_lost_one_replaced(manual: Manual):
     removal, purge = COMMAND.findall(REMOVE)
     manual.type(*removal)
     eventually(lambda: manual.refused("w1", "m1", "m2", "m3"), "no master lets it in")
+    manual.type("w1", "kubus down")
+    stopped = eventually(lambda: "w1 was removed" in (text := manual.type("w1", "kubus status", status=3)) and text)
+    assert "kubus up" not in stopped and "`kubus down --purge" in stopped
     manual.type(*purge)
     manual.lose("w2")
     manual.do(REPLACE)

@@ -5,8 +5,7 @@ from click.testing import CliRunner
 from kubus.chaos.planning import plan
 from kubus.chaos.planning.fault_names import KINDS_BY_NAME, list_names, real_kinds, simulated_kinds
 from kubus.chaos.planning.plan import FAULT_KINDS
-from kubus.cli.debugging.chaos import command
-from kubus.cli.debugging.chaos_help import FAULTS, GROUPS
+from kubus.cli.debugging.chaos import FAULTS, command
 from kubus.simulation.faults import plan as simulated_plan
 
 
@@ -27,9 +26,9 @@ def test_faults_of_pods_and_of_data_keep_their_meaning():
     assert real_kinds(["power-loss", "node-down"], has_pods=False) == ["power-loss", "node-down"]
 
 
-def test_the_help_groups_the_options_and_lists_each_fault_by_its_preferred_name():
-    listed = {name for kinds in FAULTS.values() for names in kinds for name in names.split(", ")}
+def test_the_help_names_all_options_and_lists_each_fault_by_its_preferred_name():
+    listed = {name for names in FAULTS.values() for name in names.split(", ")}
     assert listed == set(list_names(FAULT_KINDS).split(", "))
-    assert GROUPS.keys() - {parameter.name for parameter in command.params} == {"help"}
     text = CliRunner().invoke(command, ["--help"]).output
-    assert "\nProbe:\n  --probe " in text and "\nFaults of the cluster:\n  kill, pause " in text
+    assert all(max(parameter.opts, key=len) in text for parameter in command.params)
+    assert "\nFaults of the cluster:\n  kill, pause, " in text

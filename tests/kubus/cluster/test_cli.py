@@ -303,12 +303,13 @@ def test_without_a_config_the_cluster_comes_up_as_it_last_did(kubus):
 
 def test_help_completion_and_usage(kubus):
     help_text = kubus.run("--help").stdout
-    assert "..." not in help_text.partition("Commands:")[2]
+    assert "..." not in help_text.partition("\n")[2]
     for name in ("up", "down", "status", "logs", "call", "tap", "kill", "kubeconfig", "image", "doctor"):
         assert f"\n  {name} " in help_text
     for name in overview.COMMANDS:
         shown = CliRunner().invoke(root.kubus, [name, "--help"], prog_name="kubus")
         assert f"Usage: kubus {name}" in shown.output and "..." not in shown.output.partition("Commands:")[2], name
+        assert len(shown.output.splitlines()) <= 55, name
     assert "Exit status" in help_text
     assert all(option in help_text for parameter in root.kubus.params for option in parameter.opts)
     assert "_KUBUS_COMPLETE" in kubus.run("completion", "bash").stdout

@@ -124,6 +124,9 @@ def test_recommended_commands_name_the_selected_cluster():
         (["start", "--config", "missing"], "missing: No such file"),
         (["image", "load", "--help"], "OCI or Docker"),
         (["delete", "cluster"], "did you mean down --purge?"),
+        (["delete", "pod", "web"], "use `kubectl delete pod web`"),
+        (["logs", "deploy/api"], "use `kubectl logs deploy/api`"),
+        (["restart", "deploy/api"], "use `kubectl rollout restart deploy/api`"),
         (["load", "docker-image"], "did you mean image import?"),
     ],
 )

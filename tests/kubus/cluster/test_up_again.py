@@ -68,6 +68,12 @@ def test_nodes_are_simulated_only_on_request(machine: Machine):
     assert machine.up("--simulated-nodes").nodes["w1"].runtime == "simulated"
 
 
+def test_a_refused_config_causes_no_warning_about_its_settings(machine: Machine):
+    machine.up("--simulated-nodes")
+    machine.lacks = "real nodes need containerd"
+    assert "defaults" not in machine.refuses("--config", "single")
+
+
 def test_a_real_cluster_never_restarts_as_a_simulated_one(machine: Machine):
     first = machine.up()
     machine.lacks = "real nodes need nft"

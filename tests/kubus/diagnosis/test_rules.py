@@ -351,3 +351,39 @@ def test_a_failed_mount_explains_why_lost_containers_stay_down(now_s, health):
     lost["status"] |= {"phase": "Running", "conditions": [unready]}
     diagnosis = diagnosed(lost, now_s, events=[event("FailedMount", "the data is missing")])
     assert diagnosis.health == health and "the data is missing" in str(diagnosis)
+
+
+@pytest.mark.parametrize(
+    ("listener", "declared", "health"),
+    [
+        (("::", 8080), [], "failed"),
+        (("::1", 80), [80], "failed"),
+        (("::", 9090), [80], "progressing"),
+        ((), [], "progressing"),
+    ],
+)
+def test_a_wrong_target_port_fails_at_once_unless_the_program_may_still_open_it(listener, declared, health):
+    server = pod(ready=True, ports=[{"containerPort": port} for port in declared])
+    server["metadata"] = METADATA | {"labels": {"app": "a"}}
+    spec = {"selector": {"app": "a"}, "ports": [{"port": 80, "protocol": "TCP"}]}
+    service = {"apiVersion": "v1", "kind": "Service", "metadata": METADATA, "spec": spec}
+    report = PodReport(now=Inspection(205, (Socket("TCP", *listener),) if listener else ()))
+    assert diagnosed(service, pods=[server], podreport=answer(report)).health == health
+
+
+@pytest.mark.parametrize(
+    ("image", "policy", "ending"),
+    [
+        ("shop-api:v2", "IfNotPresent", "; the node has only shop-api:v1"),
+        ("shop-api", "Always", "; the node has only shop-api:v1"),
+        ("shop-api:v1", "Always", "; the node has this image, but the imagePullPolicy Always ignores it"),
+        ("shop-apy:v1", "Never", "; the node has docker.io/library/shop-api:v1"),
+        ("kubus.local/shop-api:v1", "Never", "; the node has docker.io/library/shop-api:v1"),
+        ("postgres:17", "IfNotPresent", "ErrImagePull"),
+    ],
+)
+def test_a_wrong_image_is_compared_with_those_of_the_node(image, policy, ending):
+    images = [{"names": ["docker.io/library/shop-api@sha256:00", "docker.io/library/shop-api:v1"]}]
+    found = pod({"waiting": {"reason": "ErrImagePull"}}, image=image, imagePullPolicy=policy)
+    diagnosis = diagnosed(found, nodes=[NODE | {"status": NODE["status"] | {"images": images}}])
+    assert diagnosis.causes[-1].text.endswith(ending)

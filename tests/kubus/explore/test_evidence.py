@@ -172,8 +172,7 @@ def test_a_check_whose_body_would_not_run_is_refused():
         build_scenario(Path(), checks=[check])
 
 
-def test_busy_workers_cause_status_lines(monkeypatch):
-    monkeypatch.setattr("kubus.explore.workers.FIRST_TICK_S", 0.0)
+def test_busy_workers_cause_status_lines():
     ticked = threading.Event()
     pool = WorkerPool(1, None, threading.Event(), ticked.set)
     assert pool.run([lambda worker: ticked.wait(60)]) == [True]

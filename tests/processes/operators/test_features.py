@@ -196,7 +196,7 @@ def test_signals_leave_no_process_or_cluster(directory, number, reached):
         return process.poll() is not None
 
     eventually(has_exited, "the command has exited", 300)
-    messages = [line for line in process.communicate()[0].strip().splitlines() if not line.startswith("After ")]
+    messages = process.communicate()[0].strip().splitlines()
     assert (process.returncode, messages) == (130, ["kubus: interrupted"])
     eventually(lambda: not processes_in(directory), "all processes have exited")
     assert list(directory.glob("kubus-*")) == []
