@@ -52,10 +52,22 @@ def _run_command_line() -> None:
         print(overview.format_help(), flush=True)
         return
     if not COMMANDS_WITHOUT_TLS.isdisjoint(sys.argv[1:2]):
+        _import_traceback_without_colors()
         _import_asyncio_without_tls()
     from kubus.cli.root import kubus
 
     kubus.main(prog_name="kubus")
+
+
+def _import_traceback_without_colors() -> None:
+    """Load the color themes only if a traceback is printed, as Python 3.15 does. They take 4% of `kubus status`."""
+    if sys.version_info < (3, 15) and "_colorize" not in sys.modules:
+        deferred = sys.modules["_colorize"] = type(sys)("_colorize")
+        try:
+            import traceback  # noqa: F401
+        finally:
+            del sys.modules["_colorize"]
+        vars(deferred)["__getattr__"] = lambda name: getattr(__import__("_colorize"), name)
 
 
 def _import_asyncio_without_tls() -> None:

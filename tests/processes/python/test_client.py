@@ -75,9 +75,10 @@ atexit.register(lambda: print(*(name for name in {*sys.modules} - before if hasa
     assert words[0] == SCRIPT or {"ssl", "shutil"}.isdisjoint(packages)
 
 
-def test_ssl_can_be_imported_after_a_command_that_left_it_out(temporary):
-    report = "import atexit; atexit.register(lambda: print(__import__('ssl').__name__))\n"
-    assert temporary.run(PYTHON, "-I", "-c", report + COMMAND, "status").splitlines()[-1] == "ssl"
+def test_ssl_and_tracebacks_work_after_a_command_that_left_out_their_modules(temporary):
+    error = "__import__('traceback').format_exception(__import__('ssl').SSLError(1, 'a'))"
+    report = f"import atexit; atexit.register(lambda: print(*{error}, end=''))\n"
+    assert temporary.run(PYTHON, "-I", "-c", report + COMMAND, "status").splitlines()[-1] == "ssl.SSLError: a"
 
 
 @pytest.mark.parametrize("setup", ["pass", "gc.disable()", "gc.freeze()"])
