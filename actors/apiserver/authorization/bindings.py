@@ -4,6 +4,7 @@ The index is updated incrementally, so the cost of a change does not depend on t
 """
 
 from collections.abc import Iterator
+from itertools import chain
 from typing import Any, NamedTuple
 
 from kubus.actors.apiserver.request.call import Identity
@@ -24,6 +25,7 @@ class RoleGrant(NamedTuple):
     binding: str
     reference: dict[str, Any]
     subject: dict[str, Any]
+    role: str  # the kind and name in `reference`
 
     @property
     def reason(self) -> str:
@@ -58,18 +60,18 @@ class BindingIndex:
                 self._index_binding(entry)
 
     def grants_for(self, identity: Identity, namespace: str) -> Iterator[RoleGrant]:
-        """Yield the roles that are bound to a user or their groups in a namespace, or cluster-wide if it is ""."""
-        yield from self._grants.get((USER, identity.user, namespace), {}).values()
-        for group in identity.groups:
-            yield from self._grants.get((GROUP, group, namespace), {}).values()
+        """Return the roles that are bound to a user or their groups in a namespace, or cluster-wide if it is ""."""
+        subjects = [(USER, identity.user, namespace), *((GROUP, group, namespace) for group in identity.groups)]
+        return chain.from_iterable(self._grants.get(subject, {}).values() for subject in subjects)
 
     def _index_binding(self, entry: Entry) -> None:
         binding = entry.content()
         name, namespace = binding["metadata"]["name"], binding["metadata"].get("namespace") or ""
         reference = binding.get("roleRef") or {}
+        role = f"{reference.get('kind')} {reference.get('name')}"
         found: dict[Subject, RoleGrant] = {}
         for subject in binding.get("subjects") or ():
-            found.setdefault(_subject_key(subject, namespace), RoleGrant(namespace, name, reference, subject))
+            found.setdefault(_subject_key(subject, namespace), RoleGrant(namespace, name, reference, subject, role))
         self._subjects[entry.key] = tuple(found)
         for subject_key, grant in found.items():
             self._grants.setdefault(subject_key, {})[entry.key] = grant

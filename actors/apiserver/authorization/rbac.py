@@ -5,6 +5,7 @@ ClusterRole includes the rules of every ClusterRole that its selectors match, ev
 """
 
 from collections.abc import Iterator
+from itertools import chain
 from typing import Any
 
 from kubus.actors.apiserver.authorization.bindings import BindingIndex, RoleGrant
@@ -39,8 +40,12 @@ class RbacAuthorizer:
 
     def allow_reason(self, identity: Identity, attrs: Attributes) -> str | None:
         """Return a description of the binding that allows a request, or None if none does."""
-        for rules, grant in self._iter_granted_rules(identity, attrs.namespace):
-            for rule in rules:
+        checked_roles: set[str] = set()  # many bindings can grant the same role
+        for grant in self._grants(identity, attrs.namespace):
+            if grant.role in checked_roles:
+                continue
+            checked_roles.add(grant.role)
+            for rule in self._granted_rules(grant):
                 if rule.allows(attrs):
                     if attrs.is_resource and not rule.names:
                         if len(self._known) >= CACHE_SIZE:
@@ -51,20 +56,20 @@ class RbacAuthorizer:
 
     def rules_for_user(self, identity: Identity, namespace: str) -> list[Rule]:
         """Return all rules that apply to a user in a namespace, including cluster-wide rules."""
-        return [rule for rules, _ in self._iter_granted_rules(identity, namespace) for rule in rules]
+        return [rule for grant in self._grants(identity, namespace) for rule in self._granted_rules(grant)]
 
     def role_rules(self, reference: dict[str, Any], namespace: str) -> tuple[Rule, ...] | None:
         """Return the rules of a roleRef, or None if the role does not exist."""
         self._apply_rbac_changes()
         return self._resolve_role_ref(reference, namespace)
 
-    def _iter_granted_rules(self, identity: Identity, namespace: str) -> Iterator[tuple[tuple[Rule, ...], RoleGrant]]:
+    def _grants(self, identity: Identity, namespace: str) -> Iterator[RoleGrant]:
         self._apply_rbac_changes()
-        for grant in self._cluster_bindings.grants_for(identity, ""):
-            yield self._resolve_role_ref(grant.reference, "") or (), grant
-        if namespace:
-            for grant in self._bindings.grants_for(identity, namespace):
-                yield self._resolve_role_ref(grant.reference, namespace) or (), grant
+        in_namespace = self._bindings.grants_for(identity, namespace) if namespace else ()
+        return chain(self._cluster_bindings.grants_for(identity, ""), in_namespace)
+
+    def _granted_rules(self, grant: RoleGrant) -> tuple[Rule, ...]:
+        return self._resolve_role_ref(grant.reference, grant.namespace) or ()
 
     def _apply_rbac_changes(self) -> None:
         built = tuple(map(changed_revision_of, self._caches))

@@ -96,3 +96,14 @@ def test_a_change_of_one_binding_reads_no_other(monkeypatch):
     world.put("rolebindings", "new", "a", **binds("ClusterRole", "view", {"kind": "User", "name": "jane"}))
     assert rbac.allow_reason(PEOPLE[0], get_request("a", "pods"))
     assert read == [f"{RBAC_STORAGE_PREFIX}rolebindings/a/new".encode()]
+
+
+def test_a_role_and_a_cluster_role_of_one_name_both_grant_their_rules():
+    world, jane = World(), {"kind": "User", "name": "jane"}
+    world.put("clusterroles", "reader", rules=[rule("pods")])
+    world.put("roles", "reader", "a", rules=[rule("secrets")])
+    for name, kind in (("first", "ClusterRole"), ("second", "ClusterRole"), ("third", "Role")):
+        world.put("rolebindings", name, "a", **binds(kind, "reader", jane))
+    rbac = RbacAuthorizer(world.cache)
+    assert '"first/a"' in rbac.allow_reason(PEOPLE[0], get_request("a", "pods"))
+    assert '"third/a"' in rbac.allow_reason(PEOPLE[0], get_request("a", "secrets"))
