@@ -11,6 +11,7 @@ registries, toml     write the mirrors and certificates of registries
 registry_logins      the credentials for pulls
 linked_images        shares the blobs of images between the nodes of a machine
 image_sharing        passes imported images on to new nodes
+imported_images      the lock and the records of imports
 unsynced_images      protects images from a power loss
 paths                the files and sockets of a node's containerd
 snapshotter          selects a snapshotter that works on the data directory's file system

@@ -2,7 +2,7 @@
 
 import asyncio
 import hashlib
-from collections.abc import AsyncIterator, Iterable, Mapping
+from collections.abc import AsyncGenerator, AsyncIterator, Iterable, Mapping
 from functools import partial
 from typing import IO, TYPE_CHECKING
 
@@ -74,17 +74,17 @@ async def write_blob(
 ) -> None:
     """Store a blob under the connection's lease, or add the labels to an existing one. Raises ContainerRuntimeError.
 
-    containerd verifies the size and the digest.
+    containerd verifies the size and the digest. Nothing is sent if the file is already in its store's directory.
     """
     chunk_bytes = min(max(blob.size // CHUNKS_PER_BLOB, MIN_UPLOAD_CHUNK_BYTES), MAX_UPLOAD_CHUNK_BYTES)
     write_request = partial(
         content_pb2.WriteContentRequest, ref=f"{connection.lease}-{blob.digest}", total=blob.size, expected=blob.digest
     )
 
-    async def requests() -> AsyncIterator[content_pb2.WriteContentRequest]:
-        yield write_request(action=content_pb2.STAT)  # fails if containerd has the blob
-        offset = 0 if file else blob.size
-        while file and (data := await asyncio.to_thread(file.read, chunk_bytes)):
+    async def requests() -> AsyncGenerator[content_pb2.WriteContentRequest, content_pb2.WriteContentResponse]:
+        status = yield write_request(action=content_pb2.STAT)  # fails if containerd has the blob
+        offset = blob.size if not file or status.offset == blob.size else 0
+        while file and offset < blob.size and (data := await asyncio.to_thread(file.read, chunk_bytes)):
             yield write_request(action=content_pb2.WRITE, offset=offset, data=data)
             offset += len(data)
         yield write_request(action=content_pb2.COMMIT, offset=offset, labels=labels)

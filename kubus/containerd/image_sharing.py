@@ -8,49 +8,22 @@ Imports, copies and exports exclude each other, so that a node that is starting 
 """
 
 import asyncio
-import contextlib
-import fcntl
 import hashlib
 import os
-from collections.abc import AsyncIterator
 from pathlib import Path
 
 from kubus.containerd import exporter, importer, linked_images
+from kubus.containerd.imported_images import lock_imported_images, pull_records_of_node
 from kubus.containerd.paths import ContainerdPaths, containerd_paths
 from kubus.node.errors import ContainerRuntimeError, RuntimeRejectedError
-from kubus.node.images.pull_records import UNKNOWN_ORDER, PullRecords
-from kubus.node.paths import PULL_RECORDS_DIR
-from kubus.path_checks import is_directory, is_socket
+from kubus.node.images.pull_records import UNKNOWN_ORDER
+from kubus.path_checks import is_socket
 from kubus.runtime.process.logging import get_logger
 from kubus.runtime.system.deletion import remove_tree
 from kubus.runtime.system.files import sync_trees
 
 LOG = get_logger("kubelet.images")
-LOCK_POLL_INTERVAL_S = 0.05
 EXPORTED_ARCHIVE_GLOB = "image-*.tar"  # in DATA/nodes
-
-
-@contextlib.asynccontextmanager
-async def lock_imported_images(data_dir: Path) -> AsyncIterator[None]:
-    """Hold the lock on the imported images of a data directory. The kernel releases it if the process dies."""
-    if not is_directory(data_dir / "nodes"):
-        yield
-        return
-    descriptor = os.open(data_dir / "nodes", os.O_RDONLY)
-    try:
-        while not _try_lock(descriptor):  # noqa: ASYNC110 - a blocking flock could not be cancelled
-            await asyncio.sleep(LOCK_POLL_INTERVAL_S)
-        yield
-    finally:
-        os.close(descriptor)
-
-
-def _try_lock(descriptor: int) -> bool:
-    try:
-        fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
-    except BlockingIOError:
-        return False
-    return True
 
 
 def archive_for(node: ContainerdPaths, source: str) -> Path:
@@ -159,7 +132,3 @@ def _other_running_nodes(node: ContainerdPaths) -> list[ContainerdPaths]:
     """Return the other nodes of the data directory whose containerd runs."""
     found = (containerd_paths(node.data_dir, folder.name) for folder in sorted((node.data_dir / "nodes").glob("*/")))
     return [other for other in found if other.node != node.node and is_socket(other.socket)]
-
-
-def pull_records_of_node(node: ContainerdPaths) -> PullRecords:
-    return PullRecords(node.data_dir / "nodes" / node.node / PULL_RECORDS_DIR)

@@ -9,6 +9,7 @@ The images pass through a folder that has their blobs in the layout of a content
 import asyncio
 import contextlib
 import errno
+import os
 import secrets
 import shutil
 from collections.abc import AsyncIterator, Iterable, Iterator
@@ -26,7 +27,7 @@ from kubus.node.errors import ContainerRuntimeError, NotInRuntimeError, RuntimeR
 from kubus.node.images.archive import ArchiveError, Blob
 from kubus.node.images.manifests import ImageBlobs, ImageConfig, decode_document
 from kubus.path_checks import path_exists
-from kubus.runtime.system.files import sync_trees
+from kubus.runtime.system.files import sync_directory, sync_trees
 
 if TYPE_CHECKING:
     from kubus.containerd.rpc import Connection
@@ -75,6 +76,24 @@ async def unpack_image(socket: Path, snapshotter: str, name: str) -> None:
             snapshots = Snapshots(connection, snapshotter)
             top = await snapshots.unpack_all(zip(image.file_system_layers, diff_ids, strict=True), syncs=True)
             await content.add_labels(connection, image.config, importer.snapshot_labels(snapshotter, top))
+
+
+def link_into_store(path: Path, blob: Blob, root: Path) -> None:
+    """Spare containerd the copy of a file that has this blob's digest and never changes. Raises OSError.
+
+    Call `write_blob` next. It sends the content if no link is possible, or if the garbage collector has removed it.
+    """
+    if path_exists(target := root / CONTENT_STORE_DIR / blob.path):
+        return
+    with path.open("rb") as file:
+        os.fsync(file.fileno())  # containerd trusts every file that is named by a digest
+    try:
+        target.hardlink_to(path)
+    except OSError as error:
+        if error.errno not in (*CANNOT_LINK, errno.EEXIST, errno.ENOENT):  # a new store has no directory yet
+            raise
+    else:
+        sync_directory(target.parent)
 
 
 def _read_index(folder: Path) -> dict[str, ImageBlobs]:

@@ -6,7 +6,7 @@ with `RuntimeUnreachableError` and the channel reconnects by itself. A call that
 
 import asyncio
 import contextlib
-from collections.abc import AsyncGenerator, AsyncIterable
+from collections.abc import AsyncGenerator
 from pathlib import Path
 from types import ModuleType
 from typing import Any
@@ -46,6 +46,13 @@ def method_names() -> list[str]:
     return list(dict.fromkeys(method.name for service in services for method in service.methods))
 
 
+async def _next_request(requests: AsyncGenerator[Message, Any], response: object) -> Message | None:
+    try:
+        return await requests.asend(response)
+    except StopAsyncIteration:
+        return None
+
+
 class Connection:
     """A gRPC connection to containerd. `lease` is the ID of the containerd lease that holds what the calls create.
 
@@ -81,18 +88,19 @@ class Connection:
         finally:
             call.cancel()
 
-    async def send_all(self, method: str, requests: AsyncIterable[Message], timeout_s: float) -> None:
+    async def send_all(self, method: str, requests: AsyncGenerator[Message, Any], timeout_s: float) -> None:
         """Call a streaming method that responds to each request. Raises ContainerRuntimeError.
 
-        Each request waits for the previous response. If a write meets the end of the call, gRPC replaces containerd's
-        status with "Internal error from Core".
+        Each request waits for the previous response, which is sent into `requests`. If a write meets the end of the
+        call, gRPC replaces containerd's status with "Internal error from Core".
         """
         call = self._methods[method](timeout=timeout_s, metadata=self._metadata)
         try:
-            async for request in requests:
+            response = None
+            while (request := await _next_request(requests, response)) is not None:
                 with contextlib.suppress(asyncio.InvalidStateError):  # the call has ended, and `read` raises its status
                     await call.write(request)
-                if not isinstance(await call.read(), Message):
+                if not isinstance(response := await call.read(), Message):
                     raise RuntimeUnreachableError(f"containerd ended the call {method} without a response")
             await call.done_writing()
             await call.read()

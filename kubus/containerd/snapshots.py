@@ -26,7 +26,7 @@ if TYPE_CHECKING:
 
 @dataclass(frozen=True)
 class Snapshot:
-    """A writable containerd snapshot."""
+    """A writable containerd snapshot, or a read-only view."""
 
     key: str
     parent: str
@@ -38,6 +38,13 @@ class Snapshot:
         (mount,) = self.mounts
         uppers = (option.removeprefix("upperdir=") for option in mount.options if option.startswith("upperdir="))
         return Path(next(uppers, mount.source))
+
+    @property
+    def lower_directories(self) -> list[str]:
+        """The directories of a view, or those below a writable overlay, from the top layer down."""
+        (mount,) = self.mounts
+        lowers = (option.removeprefix("lowerdir=") for option in mount.options if option.startswith("lowerdir="))
+        return next((each.split(":") for each in lowers), [mount.source])
 
 
 class Snapshots:
@@ -94,16 +101,21 @@ class Snapshots:
         response = await self._connection.call("Snapshots.Prepare", request, LAYER_TIMEOUT_S)
         return Snapshot(key, parent, response.mounts)
 
+    async def view(self, parent: str) -> Snapshot:
+        key = f"{self._connection.lease}-{secrets.token_hex(8)}"
+        request = snapshots_pb2.ViewSnapshotRequest(snapshotter=self.snapshotter, key=key, parent=parent)
+        return Snapshot(key, parent, (await self._connection.call("Snapshots.View", request, LAYER_TIMEOUT_S)).mounts)
+
     async def store_diff(self, snapshot: Snapshot) -> Blob:
         """Write a snapshot's changes to the content store as an uncompressed layer."""
-        key = f"{snapshot.key}-view"
-        view = snapshots_pb2.ViewSnapshotRequest(snapshotter=self.snapshotter, key=key, parent=snapshot.parent)
-        before = (await self._connection.call("Snapshots.View", view, LAYER_TIMEOUT_S)).mounts
+        before = await self.view(snapshot.parent)
         try:
-            request = diff_pb2.DiffRequest(left=before, right=snapshot.mounts, media_type=LAYER_MEDIA_TYPE, ref=key)
+            request = diff_pb2.DiffRequest(
+                left=before.mounts, right=snapshot.mounts, media_type=LAYER_MEDIA_TYPE, ref=before.key
+            )
             return from_descriptor((await self._connection.call("Diff.Diff", request, LAYER_TIMEOUT_S)).diff)
         finally:
-            await self.remove(key)
+            await self.remove(before.key)
 
     async def remove(self, key: str) -> None:
         request = snapshots_pb2.RemoveSnapshotRequest(snapshotter=self.snapshotter, key=key)

@@ -1,54 +1,40 @@
-"""Fetch the images that FROM and `COPY --from` refer to.
-
-An image is exported from a local node. If no node has it, it is first pulled with the credentials from `docker login`.
-"""
+"""Pull a base image that no node has."""
 
 import time
 from collections.abc import Callable
 from functools import partial
-from pathlib import Path
 
-from kubus.containerd import exporter, registry_logins
-from kubus.containerd.image_sharing import pull_records_of_node
+from kubus import progress
+from kubus.containerd import registry_logins
+from kubus.containerd.image_cache.pull import pull_through_cache
 from kubus.containerd.image_store import ImageStore
+from kubus.containerd.imported_images import pull_records_of_node
 from kubus.containerd.paths import ContainerdPaths
-from kubus.images.cache import add_to_cache, link_from_cache
+from kubus.containerd.unsynced_images import ImageFlushTracker
 from kubus.images.errors import BuildError
-from kubus.images.image_commands import connect_to_containerd, find_containerd_nodes
-from kubus.images.logins import Logins, docker_credentials
+from kubus.images.image_commands import connect_to_containerd
+from kubus.images.logins import Logins, docker_credentials, passed_logins
 from kubus.node.errors import ImagePullError
-from kubus.node.images import builtin
-from kubus.node.images.archive import TOOLBOX_IMAGE
 from kubus.node.images.image_names import full_name_of
 from kubus.node.records import Image, ImageAuth
-from kubus.runtime.supervisor.process import boot_id
 
 
-async def export_base_image(
-    reference: str, data_dir: Path, scratch_dir: Path, write_output: Callable[[bytes], None], logins: Logins
-) -> Path:
-    """Export an image into the directory `scratch_dir` and return its path. Raises BuildError or ImageCommandError."""
-    if full_name_of(reference) == TOOLBOX_IMAGE and (toolbox := builtin.build_toolbox_archive(scratch_dir)):
-        return toolbox
-    nodes = find_containerd_nodes(data_dir)
-    for node in nodes:
-        async with connect_to_containerd(node) as call:
-            image = await ImageStore(call).status(reference)
-        if image is not None:
-            return await _export_image(image, node, scratch_dir)
-    write_output(f"pulling {full_name_of(reference)}\n".encode())
+async def pull_base_image(
+    reference: str, node: ContainerdPaths, logins: Logins | None, warn: Callable[[str], None]
+) -> Image:
+    """Pull with the credentials that the caller has passed, or else with those of `docker login`. Raises BuildError."""
+    logins = logins or passed_logins()
     credentials = logins[reference] if reference in logins else docker_credentials(reference)
-    image = await _pull_image(reference, nodes[0], credentials, write_output)
-    return await _export_image(image, nodes[0], scratch_dir)
+    async with ImageFlushTracker(node.unflushed_image_markers_dir, node.root).track_until_flushed(reference):
+        with progress.step(f"Pulling {full_name_of(reference)}"):
+            return await _pull_image(reference, node, credentials, warn)
 
 
 async def _pull_image(
-    reference: str, node: ContainerdPaths, credentials: list[ImageAuth], write_output: Callable[[bytes], None]
+    reference: str, node: ContainerdPaths, credentials: list[ImageAuth], warn: Callable[[str], None]
 ) -> Image:
-    from kubus.containerd.image_cache.pull import pull_through_cache  # most builds pull nothing
-
     def report(reason: str) -> None:
-        write_output(f"pulled without the image cache: {reason}\n".encode())
+        warn(f"pulled without the image cache: {reason}")
 
     async with connect_to_containerd(node) as call:
         store = ImageStore(call)
@@ -70,12 +56,3 @@ async def _pull_image(
     if auth is None:  # the node cannot repeat a pull with the user's credentials, so it must keep such an image
         pull_records_of_node(node).record_pull(reference, image.id, None, time.time())
     return image
-
-
-async def _export_image(image: Image, node: ContainerdPaths, scratch_dir: Path) -> Path:
-    name = f"{image.id.replace(':', '-')}.{boot_id()}"  # archives from an earlier boot may not have been synced
-    archive, cached = scratch_dir / name, node.builds_dir / "bases" / name
-    if not link_from_cache(cached, archive):
-        await exporter.export_archive(node.socket, (image.tags or image.digests)[0], archive)
-        add_to_cache(archive, cached)
-    return archive

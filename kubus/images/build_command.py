@@ -1,73 +1,76 @@
 """The implementation of `kubus image build`: build an image from a directory and load it onto all local nodes."""
 
 import asyncio
-import shutil
 from collections.abc import Callable, Mapping, Sequence
+from contextlib import closing
 from pathlib import Path
+from typing import TYPE_CHECKING
 
-from kubus.containerd.paths import containerd_paths
-from kubus.images.archive_writer import is_built_archive, save_image_archive
-from kubus.images.bases import export_base_image
+from kubus import progress
+from kubus.images.archive_writer import is_built_archive, write_image_archive
 from kubus.images.build_secrets import read_secrets
-from kubus.images.builder import Builder, BuildHost
+from kubus.images.builder import Builder
 from kubus.images.cache import LayerCache
 from kubus.images.container import RunCommand
-from kubus.images.dockerfile import Dockerfile, load_dockerfile
-from kubus.images.downloads import download
+from kubus.images.dockerfile import load_dockerfile
 from kubus.images.errors import BuildError
-from kubus.images.image_commands import ImageCommandError, import_archive
+from kubus.images.image import Image
+from kubus.images.image_commands import ImageCommandError
 from kubus.images.layers import Layer
-from kubus.images.logins import Logins, passed_logins
-from kubus.images.runner import CommandRunner
-from kubus.images.stale_builds import scratch_directory
+from kubus.images.nodes import BuildNodes
+from kubus.images.stale_builds import layer_cache_directory, scratch_directory
 from kubus.node.errors import ContainerRuntimeError
-from kubus.node.images.image_names import full_name_of, is_valid_reference
-from kubus.node.images.tar_reader import CHUNK_BYTES
 from kubus.runtime.process.open_files import CONTAINER_OPEN_FILES, raise_open_files_limit
 from kubus.runtime.system.output_files import check_can_overwrite, open_output_file
 
+if TYPE_CHECKING:
+    from kubus.images.logins import Logins
+    from kubus.images.runner import CommandRunner
+
 OUTPUT_FILE_MODE = 0o666  # before the umask
-OutputCallback = Callable[[bytes], None]
 
 
 class LocalBuildHost:
-    """The `BuildHost` implementation that uses the local nodes to fetch images and run commands."""
+    """The `BuildHost` implementation that uses the local nodes. It loads only the code that the build needs."""
 
     def __init__(
         self,
-        data_dir: Path,
+        nodes: BuildNodes,
         scratch_dir: Path,
         runner: asyncio.Runner,
-        running: CommandRunner,
-        write_output: OutputCallback,
-        logins: Logins,
+        secrets: Mapping[str, bytes],
+        logins: Logins | None,
+        warn: Callable[[str], None],
     ) -> None:
-        self._data_dir, self._scratch_dir, self._runner, self._running = data_dir, scratch_dir, runner, running
-        self.write_output, self._logins = write_output, logins
+        self._nodes, self._scratch_dir, self._runner = nodes, scratch_dir, runner
+        self._secrets, self._logins, self.warn = secrets, logins, warn
+        self._commands: CommandRunner | None = None
 
-    def fetch_image(self, reference: str) -> Path:
-        return self._runner.run(
-            export_base_image(reference, self._data_dir, self._scratch_dir, self.write_output, self._logins)
-        )
+    def close(self) -> None:
+        if self._commands:
+            self._commands.close()
+
+    def fetch_image(self, reference: str) -> Image:
+        return self._runner.run(self._nodes.fetch_base(reference, self._logins, self.warn))
 
     def download(self, address: str, path: Path, digest: str) -> None:
         """Download a URL from within the node's network namespace, which RUN also uses."""
-        self._running.enter_node_namespace()
-        self.write_output(f"downloading {address}\n".encode())
-        download(address, path, digest)
+        from kubus.images.downloads import download
 
-    def run(self, command: RunCommand, layers: Sequence[Layer]) -> tuple[Path, Sequence[str]]:
-        return self._running.run(command, layers)
+        self._enter_node()
+        with progress.step(f"Downloading {address}"):
+            download(address, path, digest)
 
+    def run(self, command: RunCommand, layers: Sequence[Layer], show: Callable[[str], None]) -> tuple[Path, list[str]]:
+        return self._enter_node().run(command, layers, show)
 
-def build(
-    folder: Path, name: str, plan: Dockerfile, scratch_dir: Path, host: BuildHost, cache: LayerCache
-) -> tuple[Path, str]:
-    """Build an image archive in the empty `scratch_dir`. Return its path and the image ID. Raises BuildError."""
-    if not is_valid_reference(name) or "@" in name:
-        raise BuildError(f"{name}: invalid reference format")
-    archive, image = scratch_dir / "image.tar", Builder(folder, plan, scratch_dir, host, cache).build()
-    return archive, save_image_archive(archive, full_name_of(name), image, plan.source_date_epoch())
+    def _enter_node(self) -> CommandRunner:
+        from kubus.images.runner import CommandRunner
+
+        if self._commands is None:
+            node = self._runner.run(self._nodes.first())
+            self._commands = CommandRunner(node, self._scratch_dir, self._runner, self._secrets)
+        return self._commands
 
 
 def build_image(
@@ -82,13 +85,12 @@ def build_image(
     use_cache: bool = True,
     secrets: Sequence[str] = (),
     logins: Logins | None = None,
-    write_output: OutputCallback = lambda chunk: None,
+    warn: Callable[[str], None] = lambda message: None,
 ) -> str:
     """Build an image and load it onto every node, or write it to `output`. Return its ID. Raises ImageCommandError.
 
-    `write_output` receives command output as it is produced. If `use_cache` is false, every RUN is executed. `secrets`
-    uses the syntax of `--secret`. A RUN moves the whole process into a node's network namespace and a private mount
-    namespace, so the process should do nothing else.
+    If `use_cache` is false, no cached layer is used. `secrets` uses the syntax of `--secret`. A RUN moves the whole
+    process into a node's network namespace and a private mount namespace, so the process should do nothing else.
     """
     raise_open_files_limit(CONTAINER_OPEN_FILES)  # RUN inherits it
     try:
@@ -99,18 +101,22 @@ def build_image(
         with (
             scratch_directory(data_dir) as scratch_dir,
             asyncio.Runner() as runner,
-            CommandRunner(data_dir, scratch_dir, runner, write_output, known) as running,
+            BuildNodes(data_dir, scratch_dir, runner) as nodes,
+            closing(LocalBuildHost(nodes, scratch_dir, runner, known, logins, warn)) as host,
         ):
-            nodes = LocalBuildHost(data_dir, scratch_dir, runner, running, write_output, logins or passed_logins())
-            cache = LayerCache(containerd_paths(data_dir, "").builds_dir / "layers", used=use_cache)
-            archive, image_id = build(folder, name, plan, scratch_dir, nodes, cache)
+            cache = LayerCache(layer_cache_directory(data_dir, scratch_dir), used=use_cache)
+            image = Builder(folder, plan, scratch_dir, host, cache).build(name)
             if output is None:
-                runner.run(import_archive(data_dir, archive))
+                with progress.step("Loading the image into the nodes"):
+                    runner.run(nodes.store_image(image))
             else:
-                with archive.open("rb") as source, open_output_file(output, is_built_archive, OUTPUT_FILE_MODE) as file:
-                    shutil.copyfileobj(source, file, CHUNK_BYTES)
+                with (
+                    progress.step(f"Writing {output}"),
+                    open_output_file(output, is_built_archive, OUTPUT_FILE_MODE) as file,
+                ):
+                    write_image_archive(image, file)
     except (BuildError, ContainerRuntimeError) as error:
         raise ImageCommandError(str(error)) from error
     except OSError as error:
         raise ImageCommandError(f"the image was not written: {error}") from error
-    return image_id
+    return image.id

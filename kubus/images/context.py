@@ -4,27 +4,33 @@ Symbolic links inside a copied directory are copied as links. A source that is i
 of the context or to an excluded file.
 """
 
+import hashlib
 import os
+import re
 import stat
-import tarfile
-from collections.abc import Iterator
+import struct
+import time
+from collections.abc import Iterable, Iterator
 from pathlib import Path
 
 from e2b_dockerfile_utils import PatternMatcher
 
+from kubus.images.entries import CAPABILITY_XATTR, DiskEntries, Entry
 from kubus.images.errors import BuildError
-from kubus.images.files import MAX_DEPTH, Entry
-from kubus.images.layers import XATTR_HEADER_PREFIX
+from kubus.images.files import MAX_DEPTH
 from kubus.images.sources import expand_wildcards, has_wildcards
 from kubus.node.images.tar_reader import normalize_member_path
 from kubus.path_checks import is_directory, is_regular_file, is_symlink
-from kubus.runtime.linux.files import get_xattr, list_xattrs
 from kubus.runtime.user_files.files import UserFileError, read_bytes
 
 IGNORE_FILE = ".dockerignore"
 PODMAN_IGNORE_FILE = ".containerignore"
-TAR_TYPE_BY_FILE_TYPE = {stat.S_IFREG: tarfile.REGTYPE, stat.S_IFDIR: tarfile.DIRTYPE, stat.S_IFLNK: tarfile.SYMTYPE}
-CAPABILITY_XATTR = "security.capability"  # the only extended attribute that containerd writes to layers
+SUPPORTED_FILE_TYPES = (stat.S_IFREG, stat.S_IFDIR, stat.S_IFLNK)
+# Two edits can get the same timestamp if they are this close. The kernel's clock for files advances every 10 ms at the
+# latest. A file system that keeps only whole seconds may round to two.
+SECOND_NS = 1_000_000_000
+FINE_GRANULARITY_NS, COARSE_GRANULARITY_NS = 50_000_000, 3 * SECOND_NS
+_pack_status = struct.Struct("=4Qdq").pack
 
 
 class BuildContext:
@@ -37,7 +43,10 @@ class BuildContext:
             self._ignored = PatternMatcher(patterns if dockerfile else [*patterns, IGNORE_FILE])
         except ValueError as error:
             raise BuildError(f"{self.ignore_file}: {error}") from error
-        self._inodes: dict[tuple[int, int], Path] = {}
+        self._could_be_ignored = _quick_filter(self._ignored.patterns).match
+        self._entries = DiskEntries(keeps_owners=False, keeps_xattr=lambda name: name == CAPABILITY_XATTR)
+        self._prefix, self._began_ns = os.path.join(self.folder, ""), time.time_ns()
+        self._listings: dict[str, dict[str, os.stat_result]] = {}
 
     def match_source(self, source: str) -> list[tuple[str, str]]:
         """Return each path that a source matches, with the path that it resolves to.
@@ -74,25 +83,51 @@ class BuildContext:
 
     def entry(self, path: str) -> Entry:
         """Return a context file's metadata and content for the image, with root as its owner. Raises BuildError."""
-        file = self.folder / path
-        status = file.lstat()
-        kind = TAR_TYPE_BY_FILE_TYPE.get(stat.S_IFMT(status.st_mode))
-        if kind is None:
-            raise BuildError(f"{file} is not a regular file, a directory or a link; exclude it in {IGNORE_FILE}")
-        mode, mtime = stat.S_IMODE(status.st_mode), status.st_mtime
-        if kind != tarfile.REGTYPE:
-            return Entry(kind, mode, target=os.readlink(file) if kind == tarfile.SYMTYPE else "", mtime=mtime)
-        content = self._inodes.setdefault((status.st_dev, status.st_ino), file) if status.st_nlink > 1 else file
-        return Entry(kind, mode, content=content, attributes=_read_xattrs(file), mtime=mtime)
+        status = self._status(path)
+        if stat.S_IFMT(status.st_mode) not in SUPPORTED_FILE_TYPES:
+            problem = f"is not a regular file, a directory or a link; exclude it in {IGNORE_FILE}"
+            raise BuildError(f"{self.folder / path} {problem}")
+        return self._entries.entry(self._prefix + path, status)
 
     def walk(self, top: str) -> Iterator[str]:
         """Yield the paths below a directory, sorted by name, each directory before its content."""
-        for name in self.list_directory(top):
-            path = name if top == "." else f"{top}/{name}"
-            if not self._is_excluded(path):
-                yield path
-                if self._is_real_directory(path):
-                    yield from self.walk(path)
+        for path, status in self._scan(top).items():
+            yield path
+            if stat.S_ISDIR(status.st_mode):
+                yield from self.walk(path)
+
+    def fingerprint(self, trees: Iterable[str], directories: Iterable[str]) -> str | None:
+        """Return a digest that changes with any of the files in `trees`, or with the `directories` themselves.
+
+        No file is read. Every change of a file's content, mode, links or attributes advances its ctime, which programs
+        cannot set. The result is None if a ctime is so recent that a further change could leave it the same.
+        """
+        listings = [{path: self._status(path) for path in directories}]
+        listings.append(tops := {path: self._status(path) for path in trees})
+        unvisited = [path for path, status in tops.items() if stat.S_ISDIR(status.st_mode)]
+        while unvisited:
+            listings.append(listing := self._scan(unvisited.pop()))
+            unvisited += [path for path, status in listing.items() if stat.S_ISDIR(status.st_mode)]
+        statuses = [status for listing in listings for status in listing.values()]
+        for ctime_ns in [s.st_ctime_ns for s in statuses if s.st_ctime_ns > self._began_ns - COARSE_GRANULARITY_NS]:
+            if ctime_ns > self._began_ns - FINE_GRANULARITY_NS or not ctime_ns % SECOND_NS:
+                return None
+        numbers = [_pack_status(s.st_dev, s.st_ino, s.st_mode, s.st_size, s.st_mtime, s.st_ctime_ns) for s in statuses]
+        paths = os.fsencode("\0".join([path for listing in listings for path in listing]))
+        return hashlib.sha256(b"%d\0%b%b" % (len(numbers), b"".join(numbers), paths)).hexdigest()
+
+    def _status(self, path: str) -> os.stat_result:
+        return self._listings.get(path.rpartition("/")[0] or ".", {}).get(path) or os.lstat(self._prefix + path)
+
+    def _scan(self, folder: str) -> dict[str, os.stat_result]:
+        """Return the files of a directory that are not ignored, sorted by path. A build examines each only once."""
+        if folder not in self._listings:
+            prefix, top = "" if folder == "." else f"{folder}/", self._prefix
+            paths = [prefix + name for name in self.list_directory(folder)]
+            if self._ignored.patterns:
+                paths = [path for path in paths if not (self._could_be_ignored(path) and self._is_excluded(path))]
+            self._listings[folder] = {path: os.lstat(top + path) for path in paths}
+        return self._listings[folder]
 
     def resolve_links(self, path: str) -> str:
         """Resolve the symbolic links in a path without leaving the build context. Raises BuildError."""
@@ -127,6 +162,13 @@ class BuildContext:
         return not may_have or next(self.walk(path), None) is None
 
 
+def _quick_filter(patterns: Iterable[str]) -> re.Pattern[str]:
+    """Return an expression that matches every ignored path and few others, because PatternMatcher is slow."""
+    starts = [re.split(r"[][\\]", pattern)[0] for pattern in patterns if not pattern.startswith("!")]
+    literals = [map(re.escape, re.split(r"/?[*?][*?/]*", start)) for start in starts]
+    return re.compile("|".join(".*".join(each) for each in literals), re.DOTALL)
+
+
 def read_text(path: Path) -> str:
     """Return a Dockerfile or an ignore file, without a byte order mark and with Unix line endings."""
     try:
@@ -154,10 +196,3 @@ def _find_ignore_file(folder: Path, dockerfile: Path | None) -> Path | None:
     if path is None and os.path.lexists(folder / PODMAN_IGNORE_FILE):
         raise BuildError(f"{folder / PODMAN_IGNORE_FILE} is not supported; copy or link it to {IGNORE_FILE}")
     return path
-
-
-def _read_xattrs(file: Path) -> tuple[tuple[str, str], ...]:
-    if CAPABILITY_XATTR not in list_xattrs(file):
-        return ()
-    value = get_xattr(file, CAPABILITY_XATTR)
-    return ((XATTR_HEADER_PREFIX + CAPABILITY_XATTR, value.decode(errors="surrogateescape")),)

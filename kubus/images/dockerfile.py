@@ -152,6 +152,9 @@ class Dockerfile:
     def name(self) -> str:
         return self.path.name if self.path else ""
 
+    def describe(self, step: DockerfileInstruction) -> str:
+        return f"{self.name}:{step.start_line}: {step.original}" if self.name else step.original
+
     @contextmanager
     def error_location(self, step: DockerfileInstruction) -> Iterator[None]:
         """Add an instruction's location in the Dockerfile to errors that are raised inside the `with` block."""

@@ -12,7 +12,8 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from kubus.containerd import image_sharing, importer
+from kubus import progress
+from kubus.containerd import imported_images, importer
 from kubus.containerd.call import READ_TIMEOUT_S, Call
 from kubus.containerd.containers import parse_container
 from kubus.containerd.image_store import ImageStore
@@ -50,15 +51,19 @@ class ImageListRow:
     size_bytes: int
 
 
+def running_containerd_nodes(data_dir: Path) -> list[ContainerdPaths]:
+    directory = data_dir / "nodes"
+    entries = directory.iterdir() if is_directory(directory) else []
+    names = sorted(path.name for path in entries if is_directory(path))
+    return [paths for paths in (containerd_paths(data_dir, name) for name in names) if is_socket(paths.socket)]
+
+
 def find_containerd_nodes(data_dir: Path, *, allow_docker_only: bool = False) -> list[ContainerdPaths]:
     """Return the nodes of a data directory that run containerd. Raises ImageCommandError if there are none.
 
     With `allow_docker_only`, the list may be empty if a node runs on Docker.
     """
-    directory = data_dir / "nodes"
-    entries = directory.iterdir() if is_directory(directory) else []
-    names = sorted(path.name for path in entries if is_directory(path))
-    nodes = [paths for paths in (containerd_paths(data_dir, name) for name in names) if is_socket(paths.socket)]
+    nodes = running_containerd_nodes(data_dir)
     if not nodes and docker_images_by_node(data_dir):
         if allow_docker_only:
             return []
@@ -86,7 +91,7 @@ def add_node_name_to_errors(node: str) -> Iterator[None]:
         raise ImageCommandError(f"node {node}: {error}") from error
 
 
-async def _import_into_docker(data_dir: Path, archive: Path) -> list[str]:
+async def import_into_docker(data_dir: Path, archive: Path) -> list[str]:
     names: list[str] = []
     for node, images in docker_images_by_node(data_dir).items():
         from kubus.node.images.import_check import image_ids_by_name
@@ -107,12 +112,12 @@ async def import_archive(
         raise ImageCommandError(f"{archive} is not a file")
     names: list[str] = []
     begun_ns = time.time_ns() - FILE_TIME_LAG_NS
-    async with image_sharing.lock_imported_images(data_dir):
+    async with imported_images.lock_imported_images(data_dir):
         nodes = [] if sockets else find_containerd_nodes(data_dir, allow_docker_only=True)
         nodes = [paths for paths in nodes if not only or paths.node in only]
         if stopped := set(only) - {paths.node for paths in nodes} - docker_images_by_node(data_dir).keys():
             raise ImageCommandError(f"no containerd is running on {', '.join(sorted(stopped))}")
-        names += [] if sockets else await _import_into_docker(data_dir, archive)
+        names += [] if sockets else await import_into_docker(data_dir, archive)
         for socket in sockets or [paths.socket for paths in nodes]:
             try:
                 image_ids = await importer.import_images(socket, archive.resolve())
@@ -126,7 +131,7 @@ async def import_archive(
                 raise ImageCommandError(
                     f"node {paths.node}: cannot write the image to disk: {error.strerror}"
                 ) from error
-            image_sharing.pull_records_of_node(paths).record_imported_images(image_ids, image_ids=image_ids)
+            imported_images.pull_records_of_node(paths).record_imported_images(image_ids, image_ids=image_ids)
     return list(dict.fromkeys(names))
 
 
@@ -237,7 +242,10 @@ def import_archive_sync(data_dir: Path, source: str, only: Sequence[str] = ()) -
         import_check.check_import_source(source)
         find_containerd_nodes(data_dir, allow_docker_only=True)  # fails before a large archive is read
         with scratch_directory(data_dir) as scratch:
-            return asyncio.run(import_archive(data_dir, import_check.read_import_source(source, scratch), only=only))
+            with progress.waiting(f"Reading {source}"):
+                archive = import_check.read_import_source(source, scratch)
+            with progress.waiting(f"Importing {source} into the nodes"):
+                return asyncio.run(import_archive(data_dir, archive, only=only))
     except (ArchiveError, OSError) as error:
         raise ImageCommandError(str(error)) from error
 

@@ -8,11 +8,11 @@ from typing import Any
 from e2b_dockerfile_utils import DockerfileInstruction, parse_heredoc
 
 from kubus.api.durations import parse_duration_ns
-from kubus.images.downloads import url_sources
 from kubus.images.errors import BuildError
 from kubus.images.mounts import Mount, parse_mount, parse_mount_options
 from kubus.images.permissions import parse_mode
 from kubus.images.triggers import ONBUILD, parse_trigger, trigger_text
+from kubus.images.urls import url_sources
 
 DURATION_FLAGS = {
     "interval": "Interval",

@@ -1,109 +1,108 @@
-"""The layers of an image, and the content of the files in them.
+"""The layers of an image: writing one from entries, and reading the entries of a tar file.
 
-A layer is a tar file, either on its own or inside the archive of a base image. Files that another stage copies are
-extracted when they are needed, in one pass over each layer.
+Content passes through the disk, because it can be larger than memory. A layer is hashed and indexed while it is
+written, so nothing reads it again.
 """
 
 import hashlib
 import secrets
 import shutil
 import tarfile
-from collections.abc import Iterable, Iterator
-from contextlib import contextmanager
+from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass
-from functools import cached_property
 from pathlib import Path
-from typing import IO
 
+from msgspec.structs import replace
+
+from kubus import progress
+from kubus.images.entries import Entry, FileContent, entry_from_tar_member
 from kubus.images.errors import BuildError
-from kubus.node.images.archive import Blob, encode_canonical_json
-from kubus.node.images.tar_reader import CHUNK_BYTES, TarReader
-
-XATTR_HEADER_PREFIX = "SCHILY.xattr."  # the prefix of an extended attribute in a tar header
+from kubus.images.files import split_valid_path
+from kubus.images.listings import IndexWriter, LayerIndex, pack
+from kubus.images.tar_headers import END_OF_ARCHIVE, encode_header, padding
+from kubus.node.images.archive import LAYER_MEDIA_TYPE, Blob
+from kubus.node.images.tar_reader import CHUNK_BYTES, TarReader, normalize_member_path
 
 
 @dataclass(frozen=True, eq=False)
 class Layer:
-    """An image layer. `path` is its tar file or, for a base image's layer, the archive that contains it as `name`."""
+    """An image layer, whose blob is the file `path`."""
 
     blob: Blob
     diff_id: str  # the digest of the uncompressed layer
     path: Path
-    name: str = ""
-    is_copied: bool = False  # COPY, ADD or WORKDIR created it in this build
-
-    @contextmanager
-    def open_file(self) -> Iterator[IO[bytes]]:
-        if not self.name:
-            with self.path.open("rb") as file:
-                yield file
-            return
-        with tarfile.open(self.path) as archive:
-            found = archive.extractfile(self.name)
-            assert found is not None, self.name
-            yield found
-
-    @contextmanager
-    def open_tar(self) -> Iterator[TarReader]:
-        with self.open_file() as file:
-            yield TarReader(file, f"layer {self.blob.digest}", requires_end=False)
-
-    @cached_property
-    def cache_key(self) -> str:
-        """Return the layer's key in the build cache. As in Docker, it ignores the timestamps of copied files."""
-        if not self.is_copied:
-            return self.diff_id
-        digest = hashlib.sha256()
-        with self.open_tar() as members:
-            for member in members:
-                numbers = (member.mode, member.uid, member.gid, member.size, member.devmajor, member.devminor)
-                digest.update(
-                    encode_canonical_json(
-                        [member.name, member.type[0], member.linkname, numbers, xattrs_of_member(member)]
-                    )
-                )
-                for chunk in members.chunks(member) if member.isreg() else ():
-                    digest.update(chunk)
-        return digest.hexdigest()
+    cache_key: str  # identifies it in the key of a later RUN
+    index: LayerIndex | None = None  # None for a layer of a base image
 
 
-@dataclass(frozen=True, slots=True)
-class LayerFileRef:
-    """A reference to a file in a layer. `index` is its position in the tar file, where names can repeat."""
+def write_layer(entries: Iterable[tuple[str, Entry]], directory: Path, *, is_copied: bool = False) -> Layer:
+    """Write a layer to a new file in `directory`. As in Docker, the key of copied files leaves out their times."""
+    path, index = directory / f"{secrets.token_hex(8)}.layer", IndexWriter()
+    digest, timeless = hashlib.sha256(), hashlib.sha256()
+    written: dict[Entry, tuple[str, tuple[int, int] | None]] = {}
+    with path.open("wb", CHUNK_BYTES) as file, progress.waiting("Writing the layer", in_bytes=True) as work:
 
-    layer: Layer
-    index: int
+        def write(data: bytes) -> None:
+            file.write(data)
+            digest.update(data)
+            work.completed += len(data)
 
-    def read(self) -> bytes:
-        """Read the referenced file from its layer into memory. Use this only for small files."""
-        with self.layer.open_tar() as members:
-            member = next(member for index, member in enumerate(members) if index == self.index)
-            return b"".join(members.chunks(member))
+        for name, entry in entries:
+            member, place = entry, None
+            if first := written.get(entry):
+                member, place = replace(entry, kind=tarfile.LNKTYPE, target=first[0], content=None), first[1]
+            size, chunks = member.read()
+            write(encode_header(name, member, size))
+            if member.kind == tarfile.REGTYPE:
+                place = (int(work.completed), size)
+            if isinstance(member.content, FileContent):
+                written[entry] = (name, place)
+            index.add(name, entry, place)
+            if is_copied:
+                owner = (member.mode, member.uid, member.gid)
+                timeless.update(pack((name, member.kind, owner, member.target, member.attributes, member.device, size)))
+            for chunk in chunks:
+                write(chunk)
+                if is_copied:
+                    timeless.update(chunk)
+            write(padding(size))
+        write(END_OF_ARCHIVE)
+        blob = Blob(LAYER_MEDIA_TYPE, f"sha256:{digest.hexdigest()}", file.tell())
+    return Layer(blob, blob.digest, path, timeless.hexdigest() if is_copied else blob.digest, index.finish(str(path)))
 
 
-def xattrs_of_member(member: tarfile.TarInfo) -> tuple[tuple[str, str], ...]:
-    return tuple((name, value) for name, value in member.pax_headers.items() if name.startswith(XATTR_HEADER_PREFIX))
+def read_own_layer(path: Path) -> list[tuple[str, Entry]]:
+    """Return the entries of an uncompressed layer that Kubus or containerd wrote. Their content stays in the file."""
+    with path.open("rb") as file:
+        archive = TarReader(file, str(path), requires_end=False)
+        return list(_read_entries(archive, lambda member: FileContent(str(path), member.offset_data, member.size)))
 
 
-def extract_layer_files(files: Iterable[LayerFileRef], directory: Path) -> dict[LayerFileRef, Path]:
-    """Extract files from their layers into a directory, and return their paths."""
-    wanted: dict[Layer, set[int]] = {}
-    for file in files:
-        wanted.setdefault(file.layer, set()).add(file.index)
-    paths: dict[LayerFileRef, Path] = {}
-    for layer, indexes in wanted.items():
-        with layer.open_tar() as members:
-            for index, member in zip(range(max(indexes) + 1), members, strict=False):
-                if index in indexes:
-                    paths[LayerFileRef(layer, index)] = extract_tar_member(members, member, directory)
-    return paths
+def extract_entries(archive: TarReader, directory: Path) -> Iterator[tuple[str, Entry]]:
+    """Yield the entries of any archive. Their content is written into `directory`, under random names."""
+
+    def extract(member: tarfile.TarInfo) -> FileContent:
+        if member.size > CHUNK_BYTES and member.size > shutil.disk_usage(directory).free:
+            problem = f"has {member.size} bytes, more than is free in {directory}"
+            raise BuildError(f"{archive.label}: {member.name} {problem}")
+        path = directory / secrets.token_hex(8)
+        with path.open("wb") as file:
+            file.writelines(archive.chunks(member))
+        return FileContent(str(path))
+
+    return _read_entries(archive, extract)
 
 
-def extract_tar_member(archive: TarReader, member: tarfile.TarInfo, directory: Path) -> Path:
-    """Write the current entry of an archive into a directory, under a random name."""
-    if member.size > CHUNK_BYTES and member.size > shutil.disk_usage(directory).free:
-        raise BuildError(f"{archive.label}: {member.name} has {member.size} bytes, more than is free in {directory}")
-    path = directory / secrets.token_hex(8)
-    with path.open("wb") as file:
-        file.writelines(archive.chunks(member))
-    return path
+def _read_entries(
+    archive: TarReader, content_of: Callable[[tarfile.TarInfo], FileContent]
+) -> Iterator[tuple[str, Entry]]:
+    """Yield every member except the root. A hard link gets the entry of its target."""
+    entries: dict[str, Entry] = {}
+    for member in archive:
+        if not member.islnk():
+            entry = entry_from_tar_member(member, content_of(member) if member.isreg() else None)
+        elif (entry := entries.get(normalize_member_path(member.linkname), Entry())).is_directory:
+            raise BuildError(f"{archive.label}: the target of the hard link {member.name} is not an earlier file")
+        if split_valid_path(name := normalize_member_path(member.name)):
+            entries[name] = entry
+            yield name, entry

@@ -11,6 +11,7 @@ from kubus.images.layers import Layer
 from kubus.images.permissions import OCTAL_MODE_PATTERN
 
 BIND, CACHE, TMPFS, SECRET = "bind", "cache", "tmpfs", "secret"
+BIND_SOURCE_NAME = "bound"  # name of the bind mount's source inside its temporary layer
 SECRETS_DIR = "/run/secrets"  # default directory for secrets without a target
 OPTION_ALIASES = {"src": "source", "dst": "target", "destination": "target", "ro": "readonly", "rw": "readwrite"}
 OPTIONS_BY_TYPE = {

@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from kubus.api.client import ApiClient
-from kubus.containerd import exporter, image_sharing
+from kubus.containerd import exporter, imported_images
 from kubus.containerd.image_store import ImageStore
 from kubus.images import image_commands
 from kubus.images.image_commands import AnyImageStore, ImageCommandError, add_node_name_to_errors
@@ -51,7 +51,7 @@ async def prune_images(
 
     `confirmed` limits the removals. Raises ImageCommandError and OSError.
     """
-    async with image_sharing.lock_imported_images(data_dir), AsyncExitStack() as stack:
+    async with imported_images.lock_imported_images(data_dir), AsyncExitStack() as stack:
         nodes, plan = await _open_nodes(data_dir, needed, stack), []
         records = {name: PullRecords(data_dir / "nodes" / name / PULL_RECORDS_DIR) for name in nodes}
         for name, node in nodes.items():

@@ -13,17 +13,17 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import replace
 from pathlib import Path
-from types import TracebackType
 from typing import Any
 
 from kubus.containerd import handlers
 from kubus.containerd.paths import ContainerdPaths
+from kubus.containerd.snapshots import Snapshot
 from kubus.images import container, stale_builds
 from kubus.images.build_secrets import provide_secrets
 from kubus.images.container import RunCommand
 from kubus.images.errors import BuildError
-from kubus.images.image_commands import find_containerd_nodes
 from kubus.images.layers import Layer
+from kubus.images.node_client import NodeClient
 from kubus.images.runtime_mounts import prepare_mounts
 from kubus.node import mounting
 from kubus.node.machine import uses_cgroups
@@ -36,7 +36,6 @@ from kubus.runtime.system.command import find_program
 READ_BYTES = 64 * 1024
 QUOTED_LINES, QUOTED_BYTES = 10, 4000  # of a failed command's output, in the error
 RESOLV_CONF_PATH = "/etc/resolv.conf"
-LOWERDIR_OPTION = "lowerdir="  # the overlayfs option that lists the lower layers
 # Command wrappers that kill the child and its whole PID namespace when the build dies.
 PROCESS_WRAPPER_COMMANDS = (
     ("setpriv", "--pdeathsig", "KILL"),
@@ -45,62 +44,39 @@ PROCESS_WRAPPER_COMMANDS = (
 
 
 class CommandRunner:
-    """A runner for the RUN commands of one build. It creates nothing until first used."""
+    """A runner for the RUN commands of one build. It enters the node's network and a private mount namespace."""
 
-    def __init__(
-        self,
-        data_dir: Path,
-        scratch_dir: Path,
-        runner: asyncio.Runner,
-        write_output: Callable[[bytes], None],
-        secrets: Mapping[str, bytes],
-    ) -> None:
-        self._data_dir, self._scratch_dir, self._runner, self._write_output = (
-            data_dir,
-            scratch_dir,
-            runner,
-            write_output,
-        )
-        self._secrets = secrets
+    def __init__(self, node: NodeClient, scratch_dir: Path, runner: asyncio.Runner, secrets: Mapping[str, bytes]):
+        self._node, self._scratch_dir, self._runner, self._secrets = node, scratch_dir, runner, secrets
         self._name = stale_builds.current_build_name()
-        self._snapshots: Any = None
-        self._node: ContainerdPaths | None = None
+        libc.unshare_mounts()
+        network_namespace.enter_namespace(f"/proc/{listener_pid(node.paths.socket)}/ns/net")
 
-    def __enter__(self) -> CommandRunner:
-        return self
+    def close(self) -> None:
+        stale_builds.remove_cgroups(self._node.paths.cgroup)  # the runtime removes them, unless it was killed
 
-    def __exit__(self, kind: type[BaseException] | None, error: BaseException | None, at: TracebackType | None) -> None:
-        if self._node is not None:
-            stale_builds.remove_cgroups(self._node.cgroup)  # the runtime removes them, unless it was killed
-            self._runner.run(self._snapshots.close())
-
-    def enter_node_namespace(self) -> ContainerdPaths:
-        """Enter the node's network namespace on the first call, and return the node's containerd paths."""
-        return self._node or self._runner.run(self._set_up_namespaces())
-
-    def run(self, step: RunCommand, layers: Sequence[Layer]) -> tuple[Path, list[str]]:
+    def run(self, step: RunCommand, layers: Sequence[Layer], show: Callable[[str], None]) -> tuple[Path, list[str]]:
         """Run a command on top of `layers`. Return its diff as a tar file, and its mount points.
 
         Raises BuildError or ContainerRuntimeError on failure.
         """
-        node = self.enter_node_namespace()
-        self._write_output(f"{step.line}\n".encode())
         with (
-            prepare_mounts(step.mounts, node.builds_dir / "mounts", self._scratch_dir) as mounts,
+            prepare_mounts(step.mounts, self._node.paths.builds_dir / "mounts", self._scratch_dir) as mounts,
             _tmpfs_directory(self._scratch_dir) as bundle,
         ):
             files, variables = provide_secrets(step.mounts, self._secrets, bundle)
             step = replace(step, environment=step.environment | variables)
-            return self._runner.run(self._run_in_snapshot(node, bundle, step, layers, [*files, *mounts]))
+            return self._runner.run(self._run_in_snapshot(bundle, step, layers, [*files, *mounts], show))
 
     async def _run_in_snapshot(
         self,
-        node: ContainerdPaths,
         bundle: Path,
         step: RunCommand,
         layers: Sequence[Layer],
         mounts: list[dict[str, Any]],
+        show: Callable[[str], None],
     ) -> tuple[Path, list[str]]:
+        node = self._node.paths
         root, changes = bundle / "rootfs", self._scratch_dir / f"{bundle.name}.tar"
         root.mkdir()
         template = json.loads(await command.run("ctr", "oci", "spec"))
@@ -109,25 +85,14 @@ class CommandRunner:
         cgroup = f"{node.cgroup}/{self._name}" if uses_cgroups() else ""
         specification = container.build_runtime_spec(template, step, cgroup, mounts)
         (bundle / "config.json").write_text(json.dumps(specification, separators=(",", ":")))
-        async with self._snapshots.writable_snapshot(layers) as snapshot:
-            _mount_snapshot(snapshot.mounts, root)
+        async with self._node.writable_snapshot(layers) as snapshot:
+            _mount_snapshot(snapshot, root)
             try:
-                await self._run_process(self._runtime_command(node, bundle), step)
+                await self._run_process(self._runtime_command(node, bundle), step, show)
             finally:
                 deletion.unmount(root, inside=root.parent)
-            await self._snapshots.write_diff(snapshot, changes)
+            await self._node.write_diff(snapshot, changes)
         return changes, [mount["destination"] for mount in specification["mounts"]]
-
-    async def _set_up_namespaces(self) -> ContainerdPaths:
-        """Enter the first node's network namespace and a private mount namespace, and create a containerd lease."""
-        from kubus.images.snapshots import SnapshotClient  # gRPC is slow to import
-
-        node = find_containerd_nodes(self._data_dir)[0]
-        libc.unshare_mounts()
-        network_namespace.enter_namespace(f"/proc/{listener_pid(node.socket)}/ns/net")
-        self._node, self._snapshots = node, SnapshotClient(node.socket, self._name)
-        await self._snapshots.open()
-        return node
 
     def _runtime_command(self, node: ContainerdPaths, bundle: Path) -> list[str]:
         runtime = handlers.load_handlers(node.handlers_file).all[0]
@@ -140,7 +105,7 @@ class CommandRunner:
             found += [path, *rest]
         return found
 
-    async def _run_process(self, words: Sequence[str], step: RunCommand) -> None:
+    async def _run_process(self, words: Sequence[str], step: RunCommand, show: Callable[[str], None]) -> None:
         """Run a process and stream its output. Kill it on cancellation. Raises BuildError with its last lines if it
         fails.
         """
@@ -148,11 +113,17 @@ class CommandRunner:
             *words, stdin=DEVNULL, stdout=PIPE, stderr=STDOUT, start_new_session=True
         )
         assert process.stdout is not None
-        tail = b""
+        tail = unfinished = b""
         try:
             while piece := await process.stdout.read(READ_BYTES):
-                self._write_output(piece)
+                lines, end, unfinished = (unfinished + piece).rpartition(b"\n")
+                if len(unfinished) >= READ_BYTES:
+                    lines, end, unfinished = lines + end + unfinished, b"\n", b""
+                if end:
+                    show((lines + end).decode(errors="replace"))
                 tail = (tail + piece)[-QUOTED_BYTES:]
+            if unfinished:
+                show(unfinished.decode(errors="replace"))
             status = await process.wait()
         finally:
             if process.returncode is None:
@@ -175,15 +146,14 @@ def _tmpfs_directory(scratch_dir: Path) -> Iterator[Path]:
         deletion.unmount(directory, inside=directory.parent)
 
 
-def _mount_snapshot(mounts: Sequence[Any], root: Path) -> None:
+def _mount_snapshot(snapshot: Snapshot, root: Path) -> None:
     """Mount a snapshot at `root`. It is a directory with the native snapshotter, and otherwise an overlay."""
-    if mounts[0].type == "bind":
-        mounting.bind_recursively(Path(mounts[0].source), root)
-        return
-    options = list(mounts[0].options)
-    layers = next(option for option in options if option.startswith(LOWERDIR_OPTION))
-    options.remove(layers)
-    mounting.mount_writable_overlay(layers.removeprefix(LOWERDIR_OPTION).split(":"), options, root)
+    (mount,) = snapshot.mounts
+    if mount.type == "bind":
+        mounting.bind_recursively(Path(mount.source), root)
+    else:
+        options = [option for option in mount.options if not option.startswith("lowerdir=")]
+        mounting.mount_writable_overlay(snapshot.lower_directories, options, root)
 
 
 def _file_mounts(step: RunCommand, bundle: Path) -> list[dict[str, Any]]:

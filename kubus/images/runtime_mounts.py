@@ -17,11 +17,20 @@ from pathlib import Path
 from typing import Any
 
 from kubus.images.layers import Layer
-from kubus.images.mounts import CACHE, LOCKED, SECRET, SHARED, TMPFS, Mount, int_mount_option, tmpfs_size_bytes
+from kubus.images.mounts import (
+    BIND_SOURCE_NAME,
+    CACHE,
+    LOCKED,
+    SECRET,
+    SHARED,
+    TMPFS,
+    Mount,
+    int_mount_option,
+    tmpfs_size_bytes,
+)
 from kubus.path_checks import is_directory, path_exists
 from kubus.runtime.system import deletion
 
-BIND_SOURCE_NAME = "bound"  # name of the bind mount's source inside its temporary layer
 CACHE_MODE = 0o755
 CACHE_MOUNT_TTL_S = 30 * 24 * 3600.0  # cache mounts are deleted after this long without use
 

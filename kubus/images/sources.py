@@ -5,12 +5,12 @@ With `--parents`, a file keeps its parent directories: all of them, or only thos
 
 import posixpath
 import re
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 from typing import Protocol
 
+from kubus.images.entries import Entry
 from kubus.images.errors import BuildError
-from kubus.images.files import Entry
 from kubus.node.images.tar_reader import normalize_member_path
 
 WILDCARDS = frozenset("*?[")
@@ -96,6 +96,9 @@ class CopySource(Protocol):
     def entry(self, path: str) -> Entry: ...
 
     def walk(self, top: str) -> Iterator[str]: ...
+
+    def fingerprint(self, trees: Iterable[str], directories: Iterable[str]) -> str | None:
+        """Return a value that changes with these files, or None if a change could go unnoticed."""
 
 
 @dataclass(frozen=True)

@@ -58,6 +58,12 @@ def scratch_directory(data_dir: Path) -> Iterator[Path]:
         yield Path(directory)
 
 
+def layer_cache_directory(data_dir: Path, scratch_dir: Path) -> Path:
+    """Return where a build caches its layers. If the data directory is not writable, they last only for that build."""
+    top = containerd_paths(data_dir, "").builds_dir
+    return (top if scratch_dir.parent == top else scratch_dir) / "layers"
+
+
 def clear_builds_directory(data_dir: Path, *, dry_run: bool) -> int:
     """Delete the build cache and what killed builds left, and return its size. Raises BlockingIOError if in use."""
     if not is_directory(top := containerd_paths(data_dir, "").builds_dir):

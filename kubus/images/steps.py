@@ -4,7 +4,7 @@ import posixpath
 import re
 import tarfile
 import time
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from dataclasses import replace
 from pathlib import Path
 from typing import Any, Protocol
@@ -12,12 +12,10 @@ from typing import Any, Protocol
 from e2b_dockerfile_utils import DockerfileHeredoc, DockerfileInstruction, chomp_heredoc_content
 
 from kubus.images.container import SCRIPT_PATH, RunCommand
-from kubus.images.context import BuildContext
-from kubus.images.copy_instruction import CopyExecutor, CopyInstruction, InlineSourceFile, compile_exclude_patterns
+from kubus.images.copy_instruction import CopyInstruction, InlineSourceFile, compile_exclude_patterns
 from kubus.images.dockerfile import Dockerfile
-from kubus.images.downloads import file_name_from_url, url_sources
+from kubus.images.entries import Entry, FileContent
 from kubus.images.errors import BuildError
-from kubus.images.files import Entry
 from kubus.images.image import Image
 from kubus.images.instructions import (
     check_stop_signal,
@@ -32,6 +30,7 @@ from kubus.images.mounts import Mount
 from kubus.images.permissions import parse_mode, resolve_owner, resolve_user
 from kubus.images.sources import CopySource
 from kubus.images.triggers import ONBUILD_CONFIG_KEY, trigger_text
+from kubus.images.urls import file_name_from_url, url_sources
 
 DEFAULT_SHELL = ["/bin/sh", "-c"]
 DEFAULT_PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
@@ -47,8 +46,11 @@ MAX_PORT = 65535
 class BuilderServices(Protocol):
     """The operations, such as downloads and running commands, that Dockerfile instructions need from the builder."""
 
-    def resolve_copy_from(self, name: str) -> CopySource:
-        """Return the files of the stage or image that `--from` names."""
+    def copy_source(self, name: str) -> CopySource:
+        """Return the files of the stage or image that `--from` names, or the build context for an empty name."""
+
+    def copy(self, copy: CopyInstruction, line: str, warn: Callable[[str], None]) -> None:
+        """Add copied files to the current image as a layer. `line` is the instruction for display."""
 
     def download(self, address: str, digest: str) -> Path:
         """Download a URL and return the file's path. If `digest` is not empty, the content must match it."""
@@ -63,12 +65,9 @@ class BuilderServices(Protocol):
 class StageExecutor:
     """Executes the instructions of one build stage. `settings` is the image's `config`, copied from its base image."""
 
-    def __init__(
-        self, dockerfile: Dockerfile, image: Image, context: BuildContext, scratch: Path, services: BuilderServices
-    ) -> None:
+    def __init__(self, dockerfile: Dockerfile, image: Image, services: BuilderServices) -> None:
         self.settings: dict[str, Any] = dict(image.config.get("config") or SCRATCH_IMAGE_SETTINGS)
         self._dockerfile, self._image, self._files, self._services = dockerfile, image, image.files, services
-        self._copying = CopyExecutor(image.files, context, scratch, dockerfile.mtime, self._warn)
         self._global_arguments = dockerfile.global_arguments()
         # ARG and ENV share one namespace, in which the later instruction wins. Only ENV is stored in the image.
         self._variables = image.variables
@@ -147,7 +146,7 @@ class StageExecutor:
         words = step.args if step.json else [*(self.settings.get("Shell") or DEFAULT_SHELL), text]
         self._services.run(
             RunCommand(
-                f"{self._dockerfile.name}:{step.start_line}: {step.original}",
+                self._dockerfile.describe(step),
                 tuple(words),
                 RUN_ENVIRONMENT | self._variables,
                 self._absolute_path("."),
@@ -209,8 +208,9 @@ class StageExecutor:
         place = self._absolute_path(target)
         if is_flag_enabled(step, "link") and self._files.resolve(place) != place.lstrip("/"):
             self._warn(f"--link follows the symbolic link in {place}; BuildKit would replace it with a directory")
-        self._copying.execute(
+        self._services.copy(
             CopyInstruction(
+                self._services.copy_source(flags.get("from", "")),
                 self._copy_sources(step, flags.get("checksum", "")),
                 place,
                 into=target.endswith("/") or posixpath.basename(target) in (".", ".."),
@@ -219,8 +219,9 @@ class StageExecutor:
                 unpacks=step.name == "ADD" and is_flag_enabled(step, "unpack", default=True),
                 excluded=compile_exclude_patterns(map(self._expand_variables, flag_values(step, "exclude"))),
                 keeps_parents=is_flag_enabled(step, "parents"),
-                origin=self._services.resolve_copy_from(flags["from"]) if flags.get("from") else None,
-            )
+            ),
+            self._dockerfile.describe(step),
+            self._warn,
         )
 
     _execute_add = _execute_copy
@@ -234,7 +235,7 @@ class StageExecutor:
 
     def _download_source(self, step: DockerfileInstruction, url: str, checksum: str) -> InlineSourceFile:
         path = self._services.download(url, checksum)
-        entry = Entry(tarfile.REGTYPE, 0o600, content=path, mtime=path.stat().st_mtime)
+        entry = Entry(tarfile.REGTYPE, 0o600, content=FileContent(str(path)), mtime=path.stat().st_mtime)
         return InlineSourceFile(file_name_from_url(url), entry, is_flag_enabled(step, "unpack"))
 
     def _heredoc_file(self, step: DockerfileInstruction, heredoc: DockerfileHeredoc) -> InlineSourceFile:

@@ -2,13 +2,15 @@
 
 import datetime
 from collections.abc import Collection, Iterator
-from typing import NamedTuple
+from typing import TYPE_CHECKING, NamedTuple
 
-from kubus.api.client import ApiClient
 from kubus.api.meta import controller_of
 from kubus.api.objects.pods import is_active
 from kubus.node.images.image_names import LOCAL_REGISTRY, full_name_of, split_reference
 from kubus.runtime.objects import Object
+
+if TYPE_CHECKING:
+    from kubus.api.client import ApiClient
 
 RESTARTED_AT = "kubectl.kubernetes.io/restartedAt"  # the annotation that `kubectl rollout restart` sets
 RESOURCE_BY_KIND = {

@@ -16,7 +16,6 @@ from kubus.cli.parameter_types import PathType
 from kubus.cli.shared_options import (
     data_dir_option,
     echo,
-    echo_data,
     exit_on_error,
     fail,
     in_cluster_namespaces,
@@ -72,7 +71,7 @@ def command() -> None:
     help="A secret for `RUN --mount=type=secret`. Use `env=NAME` instead of `src` for an environment variable.",
 )
 @click.option("--target", default="", metavar="STAGE", help="The Dockerfile stage to build. Default: the last stage.")
-@click.option("--no-cache", is_flag=True, help="Run every RUN instruction, even if its result is cached.")
+@click.option("--no-cache", is_flag=True, help="Execute every instruction, even if its result is cached.")
 @click.option(
     "--output",
     "-o",
@@ -129,7 +128,7 @@ def build(
             use_cache=not no_cache,
             secrets=secrets,
             logins=logins,
-            write_output=lambda chunk: echo_data(chunk, nl=False, err=True),
+            warn=lambda message: echo(f"warning: {message}", err=True),
         )
     echo(f"{name}  {image_id}")
     if output is None:

@@ -36,8 +36,9 @@ def build_after_each_edit(folder: Path, dockerfile: Path | None, *, has_output: 
 
 
 def _run_kubus(words: list[str]) -> int:
-    """The command gets no input, so that it asks no questions."""
-    with subprocess.Popen([sys.executable, "-P", "-m", "kubus.cli.main", *words], stdin=subprocess.DEVNULL) as process:
+    """The command gets no input, so that it asks no questions, and only one signal, so that it can clean up."""
+    command = [sys.executable, "-P", "-m", "kubus.cli.main", *words]
+    with subprocess.Popen(command, stdin=subprocess.DEVNULL, start_new_session=True) as process:
         try:
             return process.wait()
         finally:

@@ -10,6 +10,7 @@ from typing import IO
 
 import click
 
+from kubus import progress
 from kubus.cli.provider.invocation import Invocation
 from kubus.cli.shared_options import echo_data, exit_on_error
 from kubus.cluster import exits
@@ -78,7 +79,7 @@ def build_image(call: Invocation) -> int:
         file = Path(call.values["file"]) if "file" in call.values else None
         build_after_each_edit(Path(call.values["folder"]), file, has_output="output" in call.values)
     call.variables |= {name: os.environ[name] for name in call.values.get("arguments", ()) if name in os.environ}
-    with exit_on_error(BuildError, OSError):
+    with exit_on_error(BuildError, OSError), progress.waiting("Listing the files of the build"):
         _select_context(call)
         _pass_secrets(call)
     _pass_logins(call)

@@ -50,7 +50,7 @@ def check_two_clusters_in_turn(run: Shell, up: str, host: str, downloads: Callab
     logins = {"auths": {host: {"username": private_registry.USER, "password": private_registry.PASSWORD}}}
     run(f"mkdir app; echo FROM {host}/app:1 >app/Dockerfile; echo '{json.dumps(logins)}' >app/config.json")
     output = run("DOCKER_CONFIG=$PWD/app kubus image build app built:1 -o built.tar 2>&1")
-    assert "pulling" in output and downloads() == BLOBS, output
+    assert "Pulling" in output and downloads() == BLOBS, output
     run_on_nodes(run, host, ["w2"])
     assert downloads() == BLOBS
 

@@ -97,7 +97,8 @@ def test_a_built_image_and_a_volume_survive_a_snapshot_and_a_restore(session: Us
     session.type("kubus snapshot restore saved && kubus up --detach")
     eventually(lambda: start_count(session) == 2, "the restored Pod appends to its file", 60)
     assert session.type("kubectl exec writer -- stat -c %u /data/own") == "1234\n"
-    session.type("echo RUN touch /new >>app/Dockerfile && kubus image build app app:2")
+    later = "FROM app:1\\nCOPY --from=app:1 / /copy\\nRUN cd /copy && test ! -e bin/wc -a $(stat -c %%u app) = 77\\n"
+    session.type(f"printf '{later}' >app/Dockerfile && kubus image build app app:2")
     assert "removed docker.io/library/app:2" in session.type("kubus image prune --keep 0 --cache")
     assert session.type("kubus image list | grep -o app:.") == "app:1\n"
 

@@ -53,7 +53,8 @@ def assert_only_a_new_build_restarts_the_deployment(terminal: Terminal, rebuild:
 
 
 def test_documented_examples_work(real_cluster: Cluster, tmp_path):
-    dockerfile, *first_round, rebuild, _helm, _tiltfile = examples("develop.md")  # tests/judges/apps runs the Tiltfile
+    # tests/judges/apps runs the Tiltfile.
+    dockerfile, *first_round, rebuild, watch, _helm, _tiltfile = examples("develop.md")
     (move,) = examples("images.md", "Move an image to other machines")
     (reproducible,) = examples("images.md", "Times, digests and the cache")
     site = folder_of(tmp_path / "site", dockerfile)
@@ -63,6 +64,10 @@ def test_documented_examples_work(real_cluster: Cluster, tmp_path):
             follow(terminal, block)
         terminal.type("kubectl run site --image site:1 && kubectl wait --for condition=Ready pod/site")
         assert_only_a_new_build_restarts_the_deployment(terminal, rebuild)
+        with terminal.following(watch) as output:
+            eventually(lambda: "Watching site" in output(), "the first build has ended", 60)
+            (site / "index.html").write_text("saved")
+            eventually(partial(terminal.check_output, "curl -s http://localhost:8080", "saved"), "it is served", 60)
         _, imported, listed, removed = (terminal.type(line) for line in move.splitlines())
         assert imported == "docker.io/library/site:2\n" and "site:2" in listed and "site:2" in removed
         digest = terminal.type(reproducible)

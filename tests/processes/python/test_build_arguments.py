@@ -25,21 +25,16 @@ def node(monkeypatch):
     """Has the secrets of each RUN instruction that was executed, and the config of each imported image."""
     node = SimpleNamespace(secrets=[], images=[])
 
-    def start_runner(data_dir, scratch_dir, runner, write_output, secrets):
-        def run(command, layers):
-            node.secrets.append(secrets)
-            tarfile.open(scratch_dir / "changes.tar", "w").close()
-            return scratch_dir / "changes.tar", []
+    def run(host, command, layers, show):
+        node.secrets.append(host._secrets)
+        tarfile.open(host._scratch_dir / "changes.tar", "w").close()
+        return host._scratch_dir / "changes.tar", []
 
-        return contextlib.nullcontext(SimpleNamespace(run=run))
+    async def store_image(nodes, image):
+        node.images.append(json.loads(image.documents[image.blobs.config.path])["config"])
 
-    async def import_archive(data_dir, path):
-        with tarfile.open(path) as archive:
-            (manifest,) = json.load(archive.extractfile("manifest.json"))
-            node.images.append(json.load(archive.extractfile(manifest["Config"]))["config"])
-
-    monkeypatch.setattr(build_command, "CommandRunner", start_runner)
-    monkeypatch.setattr(build_command, "import_archive", import_archive)
+    monkeypatch.setattr(build_command.LocalBuildHost, "run", run)
+    monkeypatch.setattr(build_command.BuildNodes, "store_image", store_image)
     return node
 
 

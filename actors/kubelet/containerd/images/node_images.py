@@ -6,7 +6,7 @@ from contextlib import AbstractAsyncContextManager
 from pathlib import Path
 
 from kubus.actors.kubelet.runtime.runtime import ImageAuth
-from kubus.containerd import exporter, image_sharing, importer, linked_images
+from kubus.containerd import exporter, image_sharing, imported_images, importer, linked_images
 from kubus.containerd.image_store import ImageStore
 from kubus.containerd.paths import ContainerdPaths
 from kubus.containerd.unsynced_images import ImageFlushTracker
@@ -61,7 +61,7 @@ class NodeImages:
 
     async def remove_possibly_corrupt_images(self) -> None:
         """Remove the images that were not yet flushed to disk at the last reboot. No container has used them."""
-        records = image_sharing.pull_records_of_node(self._paths)
+        records = imported_images.pull_records_of_node(self._paths)
         for path, marker in self._flushes.images_unflushed_before_reboot().items():
             image = await self._store.status(marker.reference)
             # A cancelled pull leaves its marker. An image that was imported since then was flushed by that command.

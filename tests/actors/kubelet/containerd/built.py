@@ -2,22 +2,27 @@
 
 import hashlib
 import io
+import itertools
 import json
+import os
 import platform
 import tarfile
 import tempfile
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
 import pytest
 
-from kubus.images.build_command import build, load_dockerfile
+from kubus.images.archive_writer import write_image_archive
 from kubus.images.build_secrets import provide_secrets
+from kubus.images.builder import Builder
 from kubus.images.cache import LayerCache
 from kubus.images.container import RunCommand
+from kubus.images.dockerfile import load_dockerfile
 from kubus.images.downloads import download
 from kubus.images.errors import BuildError
+from kubus.images.image import BUILDER_NAME, Image, read_image_archive
 from kubus.images.layers import Layer
 from kubus.images.runtime_mounts import prepare_mounts
 from kubus.node.images.archive import (
@@ -49,8 +54,10 @@ DEBIAN = ImageDescription(  # as distributions have it: /bin is a link
 
 
 class Built:
-    """An image that was built, and what its archive holds; `files` are those of the layer that was added last. A RUN
-    does nothing but `changes`."""
+    """An image that was built, and what its archive holds.
+
+    `files` are those of the last RUN if no layer follows it, or else of all later layers. A RUN only makes `changes`.
+    """
 
     def __init__(
         self,
@@ -77,33 +84,37 @@ class Built:
                 load_dockerfile(folder, dockerfile, arguments, target),
                 cache or LayerCache(self._place / "layers"),
             )
-            path, self.image_id = build(folder, "app:test", plan, self._place, self, kept)
-            self.archive = path.read_bytes()
-            with tarfile.open(path) as tar:
-                self.blobs = {member.name: tar.extractfile(member).read() for member in tar if member.isfile()}
+            image = Builder(folder, plan, self._place, self, kept).build("app:test")
+            write_image_archive(image, output := io.BytesIO())
+        self.image_id, self.archive = image.id, output.getvalue()
+        with tarfile.open(fileobj=io.BytesIO(self.archive)) as tar:
+            self.blobs = {member.name: tar.extractfile(member).read() for member in tar if member.isfile()}
         saved = json.loads(self.blobs["manifest.json"])[0]
         self.digest = json.loads(self.blobs["index.json"])["manifests"][0]["digest"]
         self.layers, self.config = saved["Layers"], json.loads(self.blobs[saved["Config"]])
         self.settings = self.config["config"]
-        with tarfile.open(fileobj=io.BytesIO(self.blobs[self.layers[-1]])) as layer:
-            self.files = {member.name: member for member in layer}
-            regular = [name for name, each in self.files.items() if each.isreg() or each.islnk()]
-            self.contents = {name: layer.extractfile(name).read() for name in regular}
+        self.files, self.contents = dict[str, tarfile.TarInfo](), dict[str, bytes]()
+        copied = itertools.takewhile(lambda each: each["created_by"] == BUILDER_NAME, self.config["history"][::-1])
+        for path in self.layers[-(len(list(copied)) or 1) :]:
+            with tarfile.open(fileobj=io.BytesIO(self.blobs[path])) as layer:
+                self.files |= {member.name: member for member in layer}
+                regular = [member for member in layer if member.isreg() or member.islnk()]
+                self.contents |= {member.name: layer.extractfile(member).read() for member in regular}
 
     def members(self, layer: int) -> list[tarfile.TarInfo]:
         with tarfile.open(fileobj=io.BytesIO(self.blobs[self.layers[layer]])) as archive:
             return archive.getmembers()
 
-    def fetch_image(self, reference: str) -> Path:
+    def fetch_image(self, reference: str) -> Image:
         self.fetched.append(reference)
         archive = self._place / f"{len(self.fetched)}.tar"
         archive.write_bytes(self._base if isinstance(self._base, bytes) else archive_of(self._base))
-        return archive
+        return read_image_archive(archive, self._place)
 
     def download(self, address: str, path: Path, digest: str) -> None:
         download(address, path, digest)
 
-    def run(self, command: RunCommand, layers: Sequence[Layer]) -> tuple[Path, list[str]]:
+    def run(self, command: RunCommand, layers: Sequence[Layer], show: Callable[[str], None]) -> tuple[Path, list[str]]:
         self.ran.append((len(layers), command))
         files, variables = provide_secrets(command.mounts, self._secrets, Path(tempfile.mkdtemp(dir=self._place)))
         given = {each["destination"]: Path(each["source"]) for each in files}
@@ -122,8 +133,8 @@ class Built:
         changed.write_bytes(self._changes)
         return changed, ["/proc", "/etc/hosts", "/cache/a/b"]
 
-    def write_output(self, data: bytes) -> None:
-        self.output += data
+    def warn(self, message: str) -> None:
+        self.output += os.fsencode(f"warning: {message}\n")
 
 
 def folder_of(place: Path, dockerfile: str | None = None, **files: str) -> Path:

@@ -20,7 +20,7 @@ from kubus.actors.kubelet.eviction.garbage_collection import (
 )
 from kubus.actors.kubelet.runtime.runtime import Image
 from kubus.actors.kubelet.stats.usage import DiskUsage
-from kubus.containerd.image_sharing import pull_records_of_node
+from kubus.containerd.imported_images import pull_records_of_node
 from kubus.containerd.paths import containerd_paths
 from kubus.containerd.unsynced_images import UnflushedImageMarker
 from kubus.node.images.pull_records import PullRecords

@@ -17,7 +17,7 @@ class OfflineBuild(Built):
     def download(self, address: str, path: Path, digest: str) -> None:
         path.write_bytes(ARCHIVE)
 
-    def run(self, command: RunCommand, layers: Sequence[Layer]) -> tuple[Path, list[str]]:
+    def run(self, command: RunCommand, layers: Sequence[Layer], show: object) -> tuple[Path, list[str]]:
         path = self._place / "changes.tar"
         path.write_bytes(changed())
         return path, [mount.target for mount in command.mounts]

@@ -13,16 +13,16 @@ from typing import Any
 
 import pytest
 
-from kubus.images.archive_writer import layer_from_tar
-from kubus.images.build_command import load_dockerfile
-from kubus.images.cache import LayerCache
+from kubus.images.cache import CachedLayer, LayerCache
 from kubus.images.container import RunCommand, build_runtime_spec, read_only_file_mount
+from kubus.images.dockerfile import load_dockerfile
+from kubus.images.entries import Entry
 from kubus.images.errors import BuildError
 from kubus.images.files import FileTree
+from kubus.images.layers import write_layer
 from kubus.images.mounts import parse_mount
 from kubus.images.permissions import RunUser
 from kubus.images.runtime_mounts import prepare_mounts
-from kubus.node.images.archive import LayerEntry, build_tar
 from tests.actors.kubelet.containerd.built import DEBIAN, Built, changed, folder_of, refused
 
 
@@ -190,8 +190,7 @@ def test_whiteouts_of_the_base_image_are_applied(tmp_path):
         ["a/old", "a/deep/old", "b/old", "bin"],
         ["a/new", "a/.wh..wh..opq", "b/.wh.old", "b/new", "bin/new"],
     ):
-        (tmp_path / "layer").write_bytes(build_tar({name: LayerEntry(b"") for name in names}))
-        files.apply_layer(layer_from_tar(tmp_path / "layer"))
+        files.apply_layer(write_layer([(name, Entry(tarfile.REGTYPE)) for name in names], tmp_path).index)
     there = ["a", "a/new", "b", "b/new", "bin", "bin/new"]
     assert [name for name in (*there, "a/old", "a/deep", "b/old") if files.exists(name)] == there
 
@@ -210,7 +209,7 @@ def test_ignored_files_are_not_copied(tmp_path):
     assert list(Built(folder).contents) == ["a"]
     (folder / "Dockerfile.dockerignore").write_text("*\n!sub/keep.log\n")
     folder_of(tmp_path, "FROM scratch\nCOPY sub /x/\nCOPY --parents **/*.log /\n")
-    assert list(Built(folder).contents) == ["sub/keep.log", "x/keep.log"]
+    assert list(Built(folder).contents) == ["x/keep.log", "sub/keep.log"]
     (folder / "Dockerfile.dockerignore").write_text("*\n!a\n")
     (folder / "a").unlink()
     (folder / "a").symlink_to("secret")
@@ -308,7 +307,7 @@ STAGES = """
 
 def test_stages_take_files_of_each_other_and_of_images(tmp_path):
     built = Built(folder_of(tmp_path, STAGES, a="1", sub__b="2", sub__deep__c="3"), DEBIAN)
-    assert built.fetched == ["debian", "tools:1"] and len(built.layers) == 1
+    assert built.fetched == ["debian", "tools:1"] and len(built.layers) == 3
     passwd = DEBIAN.files["etc/passwd"].content
     assert built.contents == {"x/a": b"1", "x/b": b"2", "x/deep/c": b"3", "sh": b"ELF", "etc/passwd": passwd}
     assert [(built.files[name].uid, built.files[name].gid) for name in ("x/a", "x/b", "sh")] == [
@@ -322,7 +321,7 @@ def test_stage_builds_on_an_earlier_stage(tmp_path):
     folder = folder_of(tmp_path, STAGES, a="1", sub__b="2")
     built = Built(folder, DEBIAN, target="build", WHO="Ada")
     assert built.settings["Env"] == ["PATH=/bin", "HOME=/root", "A=1", "WHO=Ada"]
-    assert len(built.layers) == 3 and built.contents == {"out/b": b"2"}
+    assert len(built.layers) == 3 and [member.name for member in built.members(2)] == ["out", "out/b"]
     assert Built(folder, DEBIAN, target="1", WHO="Ada").digest == built.digest
     with pytest.raises(BuildError, match='Dockerfile: target stage "none" could not be found'):
         load_dockerfile(folder, target="none")
@@ -418,7 +417,6 @@ def test_the_same_over_the_same_is_not_run_again(tmp_path):
         folder = folder_of(tmp_path / "folder", dockerfile, **files)  # every file gets a new modification time
         built = Built(folder, DEBIAN, "", changes, kept, SOURCE_DATE_EPOCH="0", **arguments)
         digests.append(built.digest)
-        assert built.output.count(b"\nusing the cached layer\n") == 2 - len(built.ran)
         return [command.words[-1] for _, command in built.ran]
 
     files, digests = {"a": "1", "b": "1"}, list[str]()
@@ -438,15 +436,14 @@ def test_the_same_over_the_same_is_not_run_again(tmp_path):
 
 def test_layers_that_were_not_used_for_longest_go(tmp_path, monkeypatch):
     cache = LayerCache(tmp_path / "kept")
-    monkeypatch.setattr("shutil.disk_usage", lambda path: SimpleNamespace(total=100))
+    monkeypatch.setattr("shutil.disk_usage", lambda path: SimpleNamespace(total=300_000))
     for second, name in enumerate("abc"):
-        path = tmp_path / name
-        path.write_bytes(name.encode() * 4)
-        os.utime(path, (second, second))
         if name == "c":
-            assert cache.get("a", tmp_path) is not None
-        cache.put(name, layer_from_tar(path))
-    assert {path.name[0] for path in (tmp_path / "kept").iterdir()} == {"a", "c"}
+            assert cache.get("a", "key", tmp_path) is not None
+        layer = write_layer([("file", Entry(tarfile.REGTYPE, content=name.encode() * 10_000))], tmp_path)
+        os.utime(layer.path, (second + 1, second + 1))
+        cache.put(name, "key", CachedLayer(layer))
+    assert [name for name in "abc" if cache.get(name, "key", tmp_path)] == ["a", "c"]
 
 
 def test_run_gets_its_mounts(tmp_path):

@@ -11,17 +11,19 @@ import tarfile
 import psutil
 import pytest
 
-from kubus.containerd.paths import containerd_paths
+from kubus.containerd.paths import CONTENT_STORE_DIR, containerd_paths
 from kubus.images.build_command import build_image
 from kubus.images.image_commands import ImageCommandError
 from kubus.images.stale_builds import BUILD_NAME_PREFIX
 from kubus.node.images.archive import ImageDescription, LayerEntry, build_image_archive
 from kubus.node.machine import CGROUP_ROOT
+from tests.actors.kubelet.containerd.built import folder_of
 from tests.actors.kubelet.containerd.node import Node, running_node
 from tests.actors.kubelet.containerd.registry import PASSWORD, USER, registry
 from tests.support.cluster import Cluster
 from tests.support.polling import eventually
 from tests.support.ports import own_ports
+from tests.support.terminal import Terminal
 
 pytestmark = pytest.mark.real
 
@@ -46,7 +48,11 @@ def test_pod_runs_an_image_built_from_a_directory(real_cluster: Cluster, tmp_pat
     (tmp_path / "word").write_text("secret")
     handed = ("--secret", f"id=word,src={tmp_path}/word")
     stderr = real_cluster.kubus("image", "build", str(tmp_path), "first:1", "--no-cache", *handed).stderr
-    assert "Dockerfile:5: RUN mv hello run" in stderr and "\nmoved\nDockerfile:6: RUN" in stderr
+    assert "[3] Dockerfile:5: RUN mv hello run" in stderr and "\n    moved\n" in stderr
+    assert real_cluster.kubus("image", "build", str(tmp_path), "first:1", *handed).stderr.count(" cached (") == 5
+    node = containerd_paths(real_cluster.data_dir, "w1")
+    stored = {path.stat().st_ino for path in (node.root / CONTENT_STORE_DIR).glob("blobs/sha256/*")}
+    assert stored & {path.stat().st_ino for path in (node.builds_dir / "layers").iterdir()}, "layers are not copied"
     build = ("image", "build", str(tmp_path), "second:1", "--file", str(tmp_path / "second"))
     assert real_cluster.kubus(*build).stdout.startswith("second:1  sha256:")
     real_cluster.kubus(*(word.replace("second:1", "second:alias") for word in build))
@@ -62,6 +68,37 @@ def test_pod_runs_an_image_built_from_a_directory(real_cluster: Cluster, tmp_pat
         real_cluster.kubus("image", "remove", "first:1", "second:1")
     stderr = real_cluster.kubus(*build, status=1).stderr
     assert "second:1: no node has first:1, and it can't be pulled: " in stderr
+
+
+LAYERED = """
+FROM kubus.local/toolbox
+RUN mkdir -p /d/emptied /d/kept && cd /d && touch gone emptied/old kept/old && echo text >file && ln -s kept link
+RUN cd /d && rm -r gone emptied && mkdir emptied && touch emptied/new \
+ && ln file hard && chown 7:8 kept && chmod 700 kept
+"""
+
+
+def test_base_image_is_seen_through_its_unpacked_layers_and_watched_builds_go_on(real_cluster: Cluster, tmp_path):
+    (tmp_path / "Dockerfile").write_text(LAYERED)
+    real_cluster.kubus("image", "build", str(tmp_path), "layered:1")
+    folder = folder_of(tmp_path / "app", "FROM layered:1\nCOPY missing /\n")
+    terminal = Terminal(real_cluster, tmp_path)
+    try:
+        with terminal.following("kubus image build app watched:1 --watch 2>&1") as output:
+            eventually(lambda: "The build failed. Watching app" in output(), "the first build has failed", 60)
+            folder_of(folder, "FROM layered:1\nCOPY --from=layered:1 /d /copy\nCOPY Dockerfile /d/link/\n")
+            eventually(lambda: "watched:1  sha256:" in output(), "the edit is built", 60)
+        real_cluster.kubus("image", "build", str(folder), "watched:1", "--output", str(tmp_path / "watched.tar"))
+    finally:
+        real_cluster.kubus("image", "remove", "layered:1", "watched:1")
+    with tarfile.open(tmp_path / "watched.tar") as archive:
+        layers = json.load(archive.extractfile("manifest.json"))[0]["Layers"][-2:]
+        copied, added = ({m.name: m for m in tarfile.TarFile(fileobj=archive.extractfile(each))} for each in layers)
+    names = ["", "emptied", "emptied/new", "file", "hard", "kept", "kept/old", "link"]
+    assert list(copied) == [f"copy/{name}".rstrip("/") for name in names]
+    assert (copied["copy/file"].size, copied["copy/hard"].linkname) == (5, "copy/file")
+    assert list(added) == ["d", "d/kept", "d/kept/Dockerfile"]
+    assert (added["d/kept"].uid, added["d/kept"].gid, added["d/kept"].mode) == (7, 8, 0o700)
 
 
 def test_a_file_is_added_from_where_the_node_reaches(real_cluster: Cluster, tmp_path):
@@ -86,7 +123,7 @@ def test_a_build_that_fails_or_is_killed_leaves_nothing(real_cluster: Cluster, t
     inside = real_cluster.inside(real_cluster.command(*build))
     with subprocess.Popen(inside, stderr=subprocess.PIPE, env=real_cluster.environment(), text=True) as killed:
         assert killed.stderr is not None
-        assert "begun\n" in iter(killed.stderr.readline, "")
+        assert "    begun\n" in iter(killed.stderr.readline, "")
         eventually(lambda: runs("54321"), "the shell has started sleep", 20)
         killed.kill()
     eventually(lambda: not runs("54321"), "its container is gone", 20)

@@ -23,7 +23,7 @@ from kubus.containerd.call import connect
 from kubus.containerd.image_cache import pull as cached_pull
 from kubus.containerd.image_cache import store
 from kubus.containerd.image_cache.registry import Repository
-from kubus.containerd.image_sharing import pull_records_of_node
+from kubus.containerd.imported_images import pull_records_of_node
 from kubus.node.errors import ImagePullError
 from kubus.node.images import archive, cache_location
 from kubus.node.images.manifests import native_platform

@@ -9,8 +9,8 @@ from http.server import SimpleHTTPRequestHandler, ThreadingHTTPServer
 
 import pytest
 
-from kubus.images.downloads import is_url
 from kubus.images.errors import BuildError
+from kubus.images.urls import is_url
 from kubus.node.images.archive import LayerEntry, build_tar
 from tests.actors.kubelet.containerd.built import Built, folder_of
 
@@ -63,7 +63,7 @@ def test_download_without_last_modified_is_dated_now(tmp_path, address):
 
 def test_downloaded_archive_is_extracted_only_with_unpack(tmp_path, address):
     dockerfile = f"FROM scratch\nADD {address}/a.tar /kept/\nADD --unpack {address}/a.tar /extracted\n"
-    assert list(Built(folder_of(tmp_path, dockerfile)).contents) == ["extracted/inside", "kept/a.tar"]
+    assert list(Built(folder_of(tmp_path, dockerfile)).contents) == ["kept/a.tar", "extracted/inside"]
 
 
 @pytest.mark.parametrize(
