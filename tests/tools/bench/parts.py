@@ -40,6 +40,7 @@ OTHER_PARTS = {
     "limits": "bench_limits",
     "paired": "bench_paired scheduling start pods failover",
     "pull-networks": "bench_pull_networks",
+    "builds": "bench_builds",
     "run": "bench_run",
     "stock": "bench_stock",
     "during-faults": "bench_during_faults",
