@@ -6,8 +6,10 @@ tests/judges/differential/reference.py describes.
 """
 
 import contextlib
+import http.client
 import json
 import re
+import signal
 import socket
 import subprocess
 import sys
@@ -61,10 +63,11 @@ class System:
 
 
 def fetch(address: tuple[str, int], file: str) -> int:
-    """Return the length of a response, with its headers."""
-    with socket.create_connection(address, TIMEOUT_S) as connection:
-        connection.sendall(f"GET /{file} HTTP/1.0\r\n\r\n".encode())
-        return sum(map(len, iter(lambda: connection.recv(MB), b"")))
+    """Return the length of a file. It does not wait for EOF, which containerd delays by a second."""
+    with contextlib.closing(http.client.HTTPConnection(*address, timeout=TIMEOUT_S)) as connection:
+        connection.request("GET", f"/{file}")
+        response = connection.getresponse()
+        return sum(map(len, iter(lambda: response.read(MB), b"")))
 
 
 def upload(address: tuple[str, int]) -> int:
@@ -106,6 +109,7 @@ def figures() -> Figures:
 
 
 def main() -> int:
+    signal.signal(signal.SIGTERM, signal.default_int_handler)  # the clusters would keep running
     results, ratios = medians(figures()), []
     print("| Measurement | Kubus | Kubernetes | Ratio of the times |\n|---|---|---|---|")
     for name in (key.removeprefix("kubus.") for key in results if key.startswith("kubus.")):
