@@ -279,7 +279,8 @@ class HttpDispatcher:
             connection.allow_pauses()
         whole = False
         try:
-            connection.begin_stream(response.status, response.content_type, head + GZIP_HEADERS if compresses else head)
+            head += GZIP_HEADERS if compresses else b""
+            connection.begin_stream(response.status, response.content_type, head, response.size_bytes)
             if response.push_to is not None and not compresses:
                 response.push_to(connection.push_chunk)
             async for chunk in compress_stream(response.chunks) if compresses else response.chunks:

@@ -50,6 +50,7 @@ class ResponseWriter(asyncio.Protocol):
         self._loop = asyncio.get_running_loop()
         self._drained: asyncio.Future[None] | None = None  # set while writing is paused
         self._chunked = True  # use chunked encoding for streams; false for HTTP/1.0
+        self._encodes_chunks = True  # in the current stream
         self.closing = False  # close after the current response
         self.is_streaming = False
         self._allows_pauses = False  # until the next request
@@ -94,9 +95,11 @@ class ResponseWriter(asyncio.Protocol):
             self._transport.write(piece)
             await asyncio.sleep(0)
 
-    def begin_stream(self, status: int, content_type: str, headers: bytes = b"") -> None:
-        """Write the headers of a response of unknown length."""
-        self.is_streaming = True
+    def begin_stream(self, status: int, content_type: str, headers: bytes = b"", size_bytes: int | None = None) -> None:
+        """Write the headers of a response whose body follows in chunks. Clients read a known length faster."""
+        self.is_streaming, self._encodes_chunks = True, self._chunked and size_bytes is None
+        if size_bytes is not None:
+            headers += b"content-length: %d\r\n" % size_bytes
         if not self._transport.is_closing():
             self._transport.write(
                 b"%b%bcontent-type: %b\r\n%b%b%b\r\n"
@@ -104,7 +107,7 @@ class ResponseWriter(asyncio.Protocol):
                     STATUS_LINES[status],
                     COMMON_HEADERS,
                     content_type.encode("latin-1"),
-                    b"transfer-encoding: chunked\r\n" if self._chunked else b"",
+                    b"transfer-encoding: chunked\r\n" if self._encodes_chunks else b"",
                     headers,
                     CONNECTION_CLOSE_HEADER if self.closing else b"",
                 )
@@ -114,13 +117,13 @@ class ResponseWriter(asyncio.Protocol):
         """Write a stream chunk without waiting. Return False if writing is paused or the connection is closed."""
         if self._drained is not None or self._transport.is_closing():
             return False
-        self._transport.write(encode_chunk_cached(data) if self._chunked else data)
+        self._transport.write(encode_chunk_cached(data) if self._encodes_chunks else data)
         return True
 
     async def write_chunk(self, data: bytes) -> None:
         """Write a stream chunk, waiting for buffer space first."""
         if await self._wait_writable() and data:
-            self._transport.write(encode_chunk(data) if self._chunked else data)
+            self._transport.write(encode_chunk(data) if self._encodes_chunks else data)
 
     def end_stream(self, *, whole: bool) -> None:
         """End a streamed response. If it is incomplete, close the connection so that the client detects that."""
@@ -129,7 +132,7 @@ class ResponseWriter(asyncio.Protocol):
             return
         if not whole or not self._chunked:
             self._transport.close()
-        else:
+        elif self._encodes_chunks:
             self._transport.write(b"0\r\n\r\n")
 
     def _response_head(self, response: ApiResponse, headers: bytes) -> bytes:

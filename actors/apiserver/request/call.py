@@ -257,6 +257,7 @@ class StreamResponse:
     yielded.
 
     `allows_pauses` is for a stream that, unlike a watch, its client cannot resume. The server waits for a slow reader.
+    `size_bytes` is the length of the stream, if that is known and the stream is not compressible.
     """
 
     __slots__ = (
@@ -268,6 +269,7 @@ class StreamResponse:
         "headers",
         "is_compressible",
         "push_to",
+        "size_bytes",
         "status",
     )
 
@@ -283,6 +285,7 @@ class StreamResponse:
         allows_pauses: bool = False,
     ) -> None:
         self.chunks = chunks
+        self.size_bytes: int | None = None
         self.allows_pauses = allows_pauses
         self.is_compressible = is_compressible
         self.content_type = content_type

@@ -220,7 +220,7 @@ def _to_protobuf_stream(response: StreamResponse) -> StreamResponse:
         finally:
             await lines.aclose()
 
-    response.chunks = encode_frames(response.chunks)
+    response.chunks, response.size_bytes = encode_frames(response.chunks), None
     if (push_to := response.push_to) is not None:
         response.push_to = lambda sink: push_to(partial(_push_frames, sink))
     response.content_type = f"{PROTOBUF};stream=watch"

@@ -36,6 +36,8 @@ async def proxied_response(exchange: HttpExchange, pipe: Pipe, stack: AsyncExitS
         _stream_response_body(exchange), content_type, exchange.status, release=stack.aclose, allows_pauses=True
     )
     response.headers = passed
+    if (length := exchange.header("content-length")) and not exchange.header("transfer-encoding"):
+        response.size_bytes = int(length)  # the parser has checked it
     return response
 
 

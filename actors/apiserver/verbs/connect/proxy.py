@@ -35,6 +35,7 @@ from kubus.bus import BusError
 from kubus.runtime.time_slice import TimeSlice
 
 RESPONSE_TIMEOUT_S = 600.0  # timeout for the response headers; long polling can take minutes
+PAGE_CHUNK_BYTES = 64 << 10  # of a rewritten page, per write; each write also wakes the client
 REDIRECT_STATUS = 301
 PARTIAL_CONTENT = 206  # a range of a page must keep its length
 # A proxied server must not decide which other sites may read responses of the API server.
@@ -169,7 +170,7 @@ async def _rewrite_response(
         return response
     rewriter = PageRewriter(location, encoding)
     if isinstance(response, StreamResponse):
-        response.chunks = _rewrite_page(response.chunks, rewriter)
+        response.chunks, response.size_bytes = _rewrite_page(response.chunks, rewriter), None
     elif encoding and response.body:  # its size after decompression is unknown
         pieces = _rewrite_page(_as_stream(response.body), rewriter)
         stream = StreamResponse(pieces, response.content_type, response.status, allows_pauses=True)
@@ -188,11 +189,16 @@ async def _rewrite_page(chunks: AsyncGenerator[bytes], rewriter: PageRewriter) -
     time_slice = TimeSlice()
     try:
         async for chunk in chunks:
+            ready = b""
             for piece in rewriter.feed(chunk):
-                if piece:
-                    yield piece
+                ready += piece
+                if len(ready) >= PAGE_CHUNK_BYTES:
+                    yield ready
+                    ready = b""
                 if time_slice.has_ended():
                     await time_slice.wait_for_next()
+            if ready:
+                yield ready
         if rest := rewriter.finish():
             yield rest
     except zlib.error as error:

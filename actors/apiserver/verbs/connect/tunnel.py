@@ -17,7 +17,8 @@ from kubus.actors.kubelet.messages import TunnelData, TunnelRequest
 if TYPE_CHECKING:
     from kubus.actors.apiserver.request.server import KubeletClient
 
-READ_BYTES = 256 * 1024
+# Reads grow with the traffic, because allocating the largest buffer triples the cost of a small read.
+MIN_READ_BYTES, MAX_READ_BYTES = 32 * 1024, 256 * 1024
 MAX_PASSED_SOCKETS = 256  # further connections are relayed, so that they cannot use up the API server's descriptors
 
 
@@ -42,6 +43,7 @@ class SocketTunnel:
 
     def __init__(self, connection: socket.socket) -> None:
         self._socket, self._loop = connection, asyncio.get_running_loop()
+        self._read_bytes = MIN_READ_BYTES
         self._has_pod_ended = False
         self._caller_ended = asyncio.Event()
 
@@ -53,10 +55,11 @@ class SocketTunnel:
             await self._caller_ended.wait()
             raise StopAsyncIteration
         try:
-            data = await self._loop.sock_recv(self._socket, READ_BYTES)
+            data = await self._loop.sock_recv(self._socket, self._read_bytes)
         except OSError:
             data = b""
         self._has_pod_ended = not data
+        self._read_bytes = min(max(2 * len(data), MIN_READ_BYTES), MAX_READ_BYTES)
         return TunnelData(data)
 
     async def send(self, record: TunnelData) -> None:

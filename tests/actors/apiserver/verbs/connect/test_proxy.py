@@ -118,6 +118,20 @@ def test_streaming_body_is_forwarded_as_it_arrives():
     with_server(pieces, scenario)
 
 
+def test_a_streamed_body_keeps_its_length_and_the_connection():
+    async def scenario(api, kubelets):
+        client = Client(api)
+        for _ in range(2):
+            client.send_request("GET", f"{WEB}/", {})
+            status, headers, rest = await client.head()
+            while len(rest) < 6:
+                rest += await client.receive()
+            assert (status, headers["content-length"], rest) == (200, "6", b"onetwo")
+            assert "transfer-encoding" not in headers
+
+    with_server([b"HTTP/1.1 200 OK\r\nContent-Length: 6\r\n\r\n", b"one", b"two"], scenario)
+
+
 def test_body_delimited_by_connection_close_is_forwarded():
     async def scenario(api, kubelets):
         client = Client(api)
