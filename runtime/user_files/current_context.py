@@ -9,14 +9,14 @@ import base64
 import contextlib
 import json
 import os
-import re
 from functools import cached_property
+from itertools import takewhile
 from pathlib import Path
 from typing import Any, NamedTuple
 
 from kubus.runtime.user_files.files import UserFileError, read_bytes
 
-_PLAIN_VALUE = rb" +([\w/][\w.:@/+=\[\]-]*|\"[\w.:@/ -]*\")"
+_PLAIN_CHARACTERS = b"abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_.:@/+=-"
 _CLUSTER_KEYS = ("server", "certificate-authority-data", "certificate-authority")
 
 
@@ -95,24 +95,32 @@ def _read_kubeconfigs() -> list[Kubeconfig]:
 
 
 def _search_value(text: bytes, key: str, indent: int) -> str:
-    start = text.find(line := f"\n{' ' * indent}{key}:".encode())
-    if start < 0 and not re.search(rf"{key}[\"']? *:".encode(), text) and b"<<" not in text and b"\0" not in text:
+    """Regular expressions would take a millisecond to compile, and several to search a large file."""
+    start = text.find(line := f"\n{' ' * indent}{key}: ".encode())
+    if start < 0:
+        spellings = (f"{key}{end}".encode() for end in (":", " ", "'", '"'))
+        if any(each in text for each in (*spellings, b"<<", b"\0")):  # or a merge key, or UTF-16
+            raise _UnusualLayoutError
         return ""
-    whole_value = re.compile(_PLAIN_VALUE + rb"\n(?! {%d})" % (indent + 1))  # a deeper line would continue it
-    if start < 0 or not (value := whole_value.match(text, start + len(line))):
+    end = text.find(b"\n", start + 1)
+    value = text[start + len(line) : end]
+    value = value[1:-1] if value.startswith(b'"') and value.endswith(b'"') else value
+    is_continued = text.startswith(b" " * (indent + 1), end + 1)
+    if end < 0 or is_continued or value.translate(None, _PLAIN_CHARACTERS) or value == b"null":
         raise _UnusualLayoutError
-    return value[1].strip(b'"').decode()
+    return value.decode()
 
 
 def _search_entry(text: bytes, kind: str, name: str, keys: tuple[str, ...]) -> list[str] | None:
-    if name.isascii() and name.encode() not in text and b"\0" not in text:
-        return None
     start = text.find(f"\n{kind}s:\n- ".encode())
-    section = text[start : end.start() + 1 if (end := re.compile(rb"\n\w").search(text, start + 1)) else None]
-    found = max(section.find(f"\n{lead} name: {name}\n".encode()) for lead in "- ")
-    if start < 0 or found < 0:
+    found = text.find(f" name: {name}\n".encode(), start) if start >= 0 else -1
+    if found < 0 and name.isascii() and name.encode() not in text and b"\0" not in text:
+        return None
+    if found < 0 or not text.endswith((b"\n-", b"\n "), 0, found):
         raise _UnusualLayoutError
-    entry = section[section.rfind(b"\n- ", 0, found + len(b"\n- ")) + 1 :].partition(b"\n- ")[0] + b"\n"
-    if f" {kind}:\n".encode() not in entry:
+    begin, end = text.rfind(b"\n- ", 0, found + 1) + 1, text.find(b"\n- ", found)
+    first, *others = text[begin : end if end >= 0 else None].split(b"\n")
+    entry = b"\n".join([first, *takewhile(lambda line: line.startswith(b" "), others), b""])
+    if f" {kind}:\n".encode() not in entry:  # it belongs to a later section
         raise _UnusualLayoutError
     return [_search_value(entry, key, indent=4) for key in keys]
