@@ -1,4 +1,7 @@
-"""Records the spans that an API server has attached to a transaction, when this member applies it."""
+"""Records the spans that an API server has attached to a transaction, when this member applies it.
+
+Every member records each write with its cause, so that no write is missing from a trace after a failover.
+"""
 
 import msgspec
 from msgspec.structs import replace

@@ -20,6 +20,7 @@ from kubus.verdict import counted
 PROBE = "the probe"  # the member of a probe's attempts, which are recorded as writes
 MIN_SAMPLE = 20  # a member that fails a third of its operations gets through this many once in 3,000 times
 SLOW_SAMPLE = 3  # suffices for operations that are too slow for that
+# For how long the members must work as before. The final window is the watch for a relapse after the last fault.
 BRIEF_WINDOW_S, MIN_WINDOW_S, MAX_WINDOW_S, FINAL_WINDOW_S = 1.0, 3.0, 15.0, 20.0
 STANDARD_ERRORS = 3  # by which a share of errors that was above 0 may grow by chance
 SLOWDOWN_FACTOR, SLOWDOWN_S = 10, 0.5  # a median latency may grow by either, because a busy machine does that

@@ -6,6 +6,8 @@ process so that it can run in the cluster's network, and no Pod so that no fault
 
 A starved generator must not look like a failing server. It therefore skips the requests that it has missed, instead of
 sending them in a burst, and the time in which it did not run does not count towards a timeout.
+
+If the URL names a Service of the Pods, the kernel's connection tracking tells which Pod each connection has reached.
 """
 
 import asyncio

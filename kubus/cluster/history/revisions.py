@@ -45,7 +45,11 @@ class Cause:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Revision:
-    """One write of an object. `time` is None, and `author` and `verb` are empty, if the write was not recorded."""
+    """One write of an object. `time` is None, and `author` and `verb` are empty, if the write was not recorded.
+
+    The last revision then shows the object's current state, and its `event` is "updated" even if the missing write
+    created the object.
+    """
 
     resource: str  # such as deployments.apps
     namespace: str

@@ -57,7 +57,8 @@ def undo_ip_netns_mounts(data_dir: Path) -> None:
     """After `ip netns exec`, return to the mount namespace of its caller, and stay in the network namespace.
 
     That command creates a mount namespace without cgroups. Mounting them again would not suffice, because each later
-    command gets another mount namespace and would not see the mounts of the containers. Raises OSError.
+    command gets another mount namespace and would not see the mounts of the containers. As a result, the files that
+    the command mounts from /etc/netns have no effect. Raises OSError.
     """
     if sys.platform != "linux" or os.geteuid() != 0 or _has_cgroup_mounts(Path("/")):
         return
