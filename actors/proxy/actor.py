@@ -2,7 +2,7 @@
 
 It watches Services, EndpointSlices and NetworkPolicies, renders what changed and writes the difference. Services and
 policies have separate transactions. At startup and after a failed transaction, one transaction rewrites the whole table
-with both, which does not break connections.
+with both, which does not break connections. The first rules for Services therefore wait for the policies.
 
 The rules stay in place when the proxy stops. Kubelets notify it of starting Pods over the bus, and load balancers check
 its health over HTTP.

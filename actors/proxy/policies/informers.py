@@ -1,7 +1,8 @@
 """The informers for NetworkPolicy enforcement. Pods and Namespaces are watched only while a policy exists.
 
 Only the Pod fields that policies use are cached, so other changes cause no work. Slow rendering runs in a thread with
-exclusive access to the indexes. Updates that arrive meanwhile are queued in order.
+exclusive access to the indexes. Updates that arrive meanwhile are queued in order. Its time and memory grow
+with the number of rules multiplied by the number of Pods, although rules with the same ports are merged.
 """
 
 import asyncio

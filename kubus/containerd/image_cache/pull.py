@@ -4,7 +4,8 @@ containerd's pull alone decides the result. It downloads whatever is missing, so
 
 Asking a distant registry what an image consists of takes many round trips. If the cache does not know the image's name,
 containerd therefore starts without the answer. It is interrupted only if the cache turns out to have enough of the
-layers to make up for a second start.
+layers to make up for a second start. A few shared megabytes may therefore be downloaded again. Resolving a tag takes up
+to seven round trips, and both the cache and containerd must do it.
 """
 
 import asyncio
