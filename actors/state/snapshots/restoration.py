@@ -65,6 +65,7 @@ class DiskFullError(Exception):
 def group_for_restored_cluster(archive: Archive, members: Sequence[str]) -> Group:
     """Return the Raft group that the datastore `members` form when they restore a snapshot.
 
+    The cluster ID derives from the snapshot's checksum and the members' names, so every member computes the same one.
     Unless `skip_used_revisions` was called, the group's first leader skips them.
     """
     revision = archive.restored_state.machine.store.revision
