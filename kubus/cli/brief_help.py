@@ -18,7 +18,8 @@ class BriefCommand(click.Command):
     def __init__(
         self, *arguments: Any, common: Collection[str], values: Mapping[str, str] | None = None, **options: Any
     ) -> None:
-        super().__init__(*arguments, epilog=REFERENCE_NOTE, **options)
+        super().__init__(*arguments, **options)
+        self.epilog = REFERENCE_NOTE
         self.common, self.values = common, values or {}
 
     def format_options(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:

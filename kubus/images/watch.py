@@ -20,25 +20,49 @@ def edits(folder: Path, dockerfile: Path | None) -> Generator[list[Path]]:
 
     Edits that happen while the caller builds are collected, and yielded together afterwards.
     """
-    folder = folder.resolve()
-    dockerfile = dockerfile and dockerfile.parent.resolve() / dockerfile.name
+    paths: list[Path] = []
+    while True:
+        resolved = folder.resolve()
+        yield from _watch(resolved, dockerfile and dockerfile.parent.resolve() / dockerfile.name, paths)
+        paths = [resolved]  # a new watch cannot tell what has changed before it began
+
+
+def _watch(folder: Path, dockerfile: Path | None, first: list[Path]) -> Generator[list[Path]]:
+    """Yield `first` when the files are watched, and then the edits. Return if the watch no longer works."""
     # Editors replace a file when they save it, so only a watch of its directory lasts.
-    outside = {path.parent for path in _build_files(folder, dockerfile) if not path.is_relative_to(folder)}
+    roots = {folder, *(path.parent for path in _build_files(folder, dockerfile) if not path.is_relative_to(folder))}
     batches = watchfiles.watch(
-        folder,
-        *outside,
+        *roots,
         watch_filter=None,
         step=QUIET_MS,
         rust_timeout=IDLE_MS,
         yield_on_timeout=True,
         ignore_permission_denied=True,  # a build reports the unreadable files that it needs
     )
-    with contextlib.closing(batches):
+    with contextlib.ExitStack() as stack:
+        stack.callback(batches.close)
+        opened = {}  # the inode number of an open directory is not reused
+        for root in roots:
+            opened[root] = os.open(root, os.O_RDONLY)
+            stack.callback(os.close, opened[root])
         next(batches)
-        yield []
-        for changes in filter(None, batches):
-            if paths := _relevant(folder, dockerfile, {Path(path) for _, path in changes}):
+        yield first
+        while True:
+            try:
+                changes = next(batches)
+            except RuntimeError:  # the library has lost events, as for a file whose name is not UTF-8
+                return
+            if any(_is_replaced(root, descriptor) for root, descriptor in opened.items()):
+                return
+            if changes and (paths := _relevant(folder, dockerfile, {Path(path) for _, path in changes})):
                 yield paths
+
+
+def _is_replaced(directory: Path, descriptor: int) -> bool:
+    try:
+        return not os.path.samestat(directory.stat(), os.fstat(descriptor))
+    except FileNotFoundError:  # not yet
+        return False
 
 
 def _build_files(folder: Path, dockerfile: Path | None) -> set[Path]:

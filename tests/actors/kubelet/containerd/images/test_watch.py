@@ -1,6 +1,10 @@
 """Which edits make `kubus image build --watch` build again."""
 
 import contextlib
+import os
+import shutil
+
+import pytest
 
 from kubus.images.watch import edits
 from tests.actors.kubelet.containerd.built import folder_of
@@ -37,3 +41,25 @@ def test_dockerfile_outside_the_context_is_watched_after_it_is_replaced(tmp_path
             (folder_of(dockerfile.parent, new=last) / "new").rename(dockerfile)
             folder_of(folder, **{last: ""})
             assert names_until(changes, last) - {"b", "c"} == {"file"}
+
+
+@pytest.mark.parametrize("discard", [shutil.rmtree, lambda folder: folder.rename(f"{folder}.old")])
+def test_replaced_context_is_built_and_watched(tmp_path, discard):
+    folder = folder_of(tmp_path / "app", a="1")
+    with contextlib.closing(edits(folder, None)) as changes:
+        next(changes)
+        discard(folder)
+        folder_of(folder, a="2")
+        assert next(changes) == [folder]
+        folder_of(folder, last="1")
+        assert "last" in names_until(changes, "last")
+
+
+def test_file_name_that_is_not_utf_8_starts_a_build_and_the_watch_goes_on(tmp_path):
+    folder = folder_of(tmp_path, a="1")
+    with contextlib.closing(edits(folder, None)) as changes:
+        next(changes)
+        (folder / os.fsdecode(b"bad\xff")).touch()
+        assert next(changes) == [folder]
+        folder_of(folder, last="1")
+        assert "last" in names_until(changes, "last")
