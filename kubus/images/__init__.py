@@ -18,6 +18,7 @@ archive_writer             writes the archive for `--output` and Docker
 runner, container          execute RUN in a container
 mounts, runtime_mounts     parse and prepare `RUN --mount`
 build_secrets              reads and provides `--secret`
+loop                       the event loop for the calls to containerd
 cache                      stores layers for later builds
 stale_builds               cleans up after killed builds
 watch                      waits for edits, for `--watch`

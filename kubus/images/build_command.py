@@ -1,6 +1,5 @@
 """The implementation of `kubus image build`: build an image from a directory and load it onto all local nodes."""
 
-import asyncio
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import closing
 from pathlib import Path
@@ -17,6 +16,7 @@ from kubus.images.errors import BuildError
 from kubus.images.image import Image
 from kubus.images.image_commands import ImageCommandError
 from kubus.images.layers import Layer
+from kubus.images.loop import BuildLoop
 from kubus.images.nodes import BuildNodes
 from kubus.images.stale_builds import layer_cache_directory, scratch_directory
 from kubus.node.errors import ContainerRuntimeError
@@ -37,12 +37,12 @@ class LocalBuildHost:
         self,
         nodes: BuildNodes,
         scratch_dir: Path,
-        runner: asyncio.Runner,
+        loop: BuildLoop,
         secrets: Mapping[str, bytes],
         logins: Logins | None,
         warn: Callable[[str], None],
     ) -> None:
-        self._nodes, self._scratch_dir, self._runner = nodes, scratch_dir, runner
+        self._nodes, self._scratch_dir, self._loop = nodes, scratch_dir, loop
         self._secrets, self._logins, self.warn = secrets, logins, warn
         self._commands: CommandRunner | None = None
 
@@ -51,7 +51,7 @@ class LocalBuildHost:
             self._commands.close()
 
     def fetch_image(self, reference: str) -> Image:
-        return self._runner.run(self._nodes.fetch_base(reference, self._logins, self.warn))
+        return self._loop.run(self._nodes.fetch_base(reference, self._logins, self.warn))
 
     def download(self, address: str, path: Path, digest: str) -> None:
         """Download a URL from within the node's network namespace, which RUN also uses."""
@@ -68,8 +68,8 @@ class LocalBuildHost:
         from kubus.images.runner import CommandRunner
 
         if self._commands is None:
-            node = self._runner.run(self._nodes.first())
-            self._commands = CommandRunner(node, self._scratch_dir, self._runner, self._secrets)
+            node = self._loop.run(self._nodes.first())
+            self._commands = CommandRunner(node, self._scratch_dir, self._loop, self._secrets)
         return self._commands
 
 
@@ -100,15 +100,15 @@ def build_image(
             check_can_overwrite(output, is_built_archive)
         with (
             scratch_directory(data_dir) as scratch_dir,
-            asyncio.Runner() as runner,
-            BuildNodes(data_dir, scratch_dir, runner) as nodes,
-            closing(LocalBuildHost(nodes, scratch_dir, runner, known, logins, warn)) as host,
+            closing(BuildLoop()) as loop,
+            BuildNodes(data_dir, scratch_dir, loop) as nodes,
+            closing(LocalBuildHost(nodes, scratch_dir, loop, known, logins, warn)) as host,
         ):
             cache = LayerCache(layer_cache_directory(data_dir, scratch_dir), used=use_cache)
             image = Builder(folder, plan, scratch_dir, host, cache).build(name)
             if output is None:
                 with progress.step("Loading the image into the nodes"):
-                    runner.run(nodes.store_image(image))
+                    loop.run(nodes.store_image(image))
             else:
                 with (
                     progress.step(f"Writing {output}"),

@@ -1,6 +1,5 @@
 """The nodes of this machine as a build uses them: it takes base images from them, and gives them the finished image."""
 
-import asyncio
 from collections.abc import Callable
 from pathlib import Path
 from types import TracebackType
@@ -11,6 +10,7 @@ from kubus.containerd.paths import ContainerdPaths
 from kubus.images import image_commands
 from kubus.images.archive_writer import write_image_archive
 from kubus.images.image import FinishedImage, Image, read_image_archive
+from kubus.images.loop import BuildLoop
 from kubus.node.images import builtin
 from kubus.node.images.archive import TOOLBOX_IMAGE
 from kubus.node.images.image_names import full_name_of
@@ -26,8 +26,8 @@ class BuildNodes:
     Its methods raise BuildError, ImageCommandError, ContainerRuntimeError and OSError.
     """
 
-    def __init__(self, data_dir: Path, scratch_dir: Path, runner: asyncio.Runner) -> None:
-        self._data_dir, self._scratch_dir, self._runner = data_dir, scratch_dir, runner
+    def __init__(self, data_dir: Path, scratch_dir: Path, loop: BuildLoop) -> None:
+        self._data_dir, self._scratch_dir, self._loop = data_dir, scratch_dir, loop
         self._clients: dict[str, NodeClient] = {}
 
     def __enter__(self) -> BuildNodes:
@@ -35,7 +35,7 @@ class BuildNodes:
 
     def __exit__(self, kind: type[BaseException] | None, error: BaseException | None, at: TracebackType | None) -> None:
         for client in self._clients.values():
-            self._runner.run(client.close(has_failed=error is not None))
+            self._loop.run(client.close(has_failed=error is not None))
 
     async def first(self) -> NodeClient:
         """Return the node that pulls images and executes RUN."""

@@ -23,6 +23,7 @@ from kubus.images.build_secrets import provide_secrets
 from kubus.images.container import RunCommand
 from kubus.images.errors import BuildError
 from kubus.images.layers import Layer
+from kubus.images.loop import BuildLoop
 from kubus.images.node_client import NodeClient
 from kubus.images.runtime_mounts import prepare_mounts
 from kubus.node import mounting
@@ -46,8 +47,8 @@ PROCESS_WRAPPER_COMMANDS = (
 class CommandRunner:
     """A runner for the RUN commands of one build. It enters the node's network and a private mount namespace."""
 
-    def __init__(self, node: NodeClient, scratch_dir: Path, runner: asyncio.Runner, secrets: Mapping[str, bytes]):
-        self._node, self._scratch_dir, self._runner, self._secrets = node, scratch_dir, runner, secrets
+    def __init__(self, node: NodeClient, scratch_dir: Path, loop: BuildLoop, secrets: Mapping[str, bytes]):
+        self._node, self._scratch_dir, self._loop, self._secrets = node, scratch_dir, loop, secrets
         self._name = stale_builds.current_build_name()
         libc.unshare_mounts()
         network_namespace.enter_namespace(f"/proc/{listener_pid(node.paths.socket)}/ns/net")
@@ -66,7 +67,7 @@ class CommandRunner:
         ):
             files, variables = provide_secrets(step.mounts, self._secrets, bundle)
             step = replace(step, environment=step.environment | variables)
-            return self._runner.run(self._run_in_snapshot(bundle, step, layers, [*files, *mounts], show))
+            return self._loop.run(self._run_in_snapshot(bundle, step, layers, [*files, *mounts], show))
 
     async def _run_in_snapshot(
         self,

@@ -36,7 +36,8 @@ def build_after_each_edit(folder: Path, dockerfile: Path | None, *, has_output: 
         fail(f"--watch reads the Dockerfile for each build, and {dockerfile} is not a regular file", exits.USAGE)
     words = [word for word in click.get_current_context().meta[ARGUMENTS_KEY] if word != "--watch"]
     signal.signal(signal.SIGTERM, signal.default_int_handler)
-    with exit_on_error(OSError), contextlib.closing(edits(folder, dockerfile)) as changes:
+    changes = edits(folder, dockerfile)
+    with contextlib.suppress(KeyboardInterrupt), exit_on_error(OSError), contextlib.closing(changes):
         while True:
             with _waiting_command(words) as build:
                 if paths := next(changes):
@@ -44,6 +45,7 @@ def build_after_each_edit(folder: Path, dockerfile: Path | None, *, has_output: 
                 build.communicate(b"\n")
             failure = "The build failed. " if build.returncode else ""
             echo(f"{failure}Watching {folder} for changes. Press Ctrl-C to stop.", err=True)
+    raise SystemExit(exits.OK)
 
 
 @contextlib.contextmanager
