@@ -14,6 +14,8 @@ STOPPING_OR_DELETING = frozenset(
         *("image remove", "image prune", "image cache clear"),
     }
 )
+# Loading a YAML parser would slow these commands noticeably, so they read a kubeconfig only if there is a choice.
+QUICK_READS = frozenset({"status", "call"})
 # With any other option, `kubus up` describes a cluster, which must not replace that of the context.
 RESUMING_OPTIONS = frozenset({"detach", "quiet", "install_missing", "real_nodes"})
 
@@ -27,8 +29,9 @@ def choose_data_dir(command: str, given: set[str], default: Path) -> tuple[Path,
 
     `given` has the names of the options on the command line.
     """
-    found = None if "simulate" in given else named_clusters.find_kubectl_cluster()
-    if found is None or found.data_dir == default:
+    if "simulate" in given or (command in QUICK_READS and not _has_other_clusters(default)):
+        return default, ""
+    if (found := named_clusters.find_kubectl_cluster()) is None or found.data_dir == default:
         return default, ""
     context, data_dir = f"kubectl's current context {found.context}", found.data_dir
     if data_dir is None and (not is_data_dir(default) or is_being_purged(default)):
@@ -45,6 +48,10 @@ def choose_data_dir(command: str, given: set[str], default: Path) -> tuple[Path,
         return default, f"Starting the default cluster. Other commands use {context} until you change it."
     is_obvious = command != "up" and not is_data_dir(default)
     return data_dir, "" if is_obvious else f"Using the cluster of {context}."
+
+
+def _has_other_clusters(default: Path) -> bool:
+    return bool(named_clusters.other_exported_kubeconfigs() or {*named_clusters.find_clusters().values()} - {default})
 
 
 def _is_running(data_dir: Path) -> bool:

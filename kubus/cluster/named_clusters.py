@@ -22,7 +22,7 @@ SELECTING_VARIABLES = ("KUBUS_DATA_DIR", "KUBUS_NAME")
 
 
 class KubectlCluster(NamedTuple):
-    context: str
+    context: str  # its name, or the path of a kubeconfig that was deleted with its cluster
     data_dir: Path | None  # None if the cluster was deleted, is another user's or machine's, or has no name
 
 
@@ -70,7 +70,11 @@ def find_kubectl_cluster() -> KubectlCluster | None:
     from kubus.api.certificate_fields import is_issued_by_kubus, is_same_ca
     from kubus.runtime.user_files.current_context import find_current_context
 
-    if (context := find_current_context()) is None or not is_issued_by_kubus(context.authority):
+    if (context := find_current_context()) is None:
+        return next(
+            (KubectlCluster(str(path), None) for path in other_exported_kubeconfigs() if _is_purged(path)), None
+        )
+    if not is_issued_by_kubus(context.authority):
         return None
     source = Path(os.path.realpath(context.source))  # DATA/kubeconfig is a link into a subdirectory
     clusters = {Path(os.path.realpath(path)): path for path in reversed(find_clusters().values())}
@@ -83,6 +87,16 @@ def find_kubectl_cluster() -> KubectlCluster | None:
     server = f"server: {context.server}\n".encode()
     found = max(same, key=lambda path: server in _read_own_file(path, "kubeconfig"), default=None)
     return KubectlCluster(context.name, found)
+
+
+def other_exported_kubeconfigs() -> list[Path]:
+    """Return the files in $KUBECONFIG that may be in the data directory of another cluster than the default one."""
+    paths = map(Path, os.environ.get("KUBECONFIG", "").split(os.pathsep))
+    return [path for path in paths if path.name == "kubeconfig" and path.parent != default_data_dir()]
+
+
+def _is_purged(kubeconfig: Path) -> bool:
+    return not os.path.exists(kubeconfig if cluster_name(kubeconfig.parent) else kubeconfig.parent)
 
 
 def implied_data_dir() -> Path:

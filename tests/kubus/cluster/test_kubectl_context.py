@@ -20,7 +20,6 @@ from kubus.cluster.keys.kubeconfig import build_kubeconfig
 from kubus.cluster.keys.pki_files import PkiPaths
 from kubus.cluster.named_clusters import address_cluster, data_dir_for, implied_data_dir
 from kubus.runtime.user_files import documents
-from kubus.runtime.user_files.current_context import find_current_context
 
 FOREIGN = """\
 clusters:
@@ -125,12 +124,13 @@ def test_a_renamed_copy_in_any_layout_is_recognized(blog, tmp_path, monkeypatch,
     assert implied_data_dir() == blog
 
 
-def test_the_layout_of_kubectl_needs_no_parser(blog, tmp_path, monkeypatch):
+def test_status_reads_the_kubeconfig_only_if_there_is_a_choice(blog, monkeypatch):
+    default = data_dir_for("default")
+    assert kubectl_context.choose_data_dir("status", set(), default)[0] == blog
+    shutil.rmtree(blog)
+    monkeypatch.setenv("KUBECONFIG", str(default / "kubeconfig"))
     monkeypatch.setattr(documents, "parse_document", None)
-    (tmp_path / "config").write_text(yaml.safe_dump(yaml.safe_load((blog / "kubeconfig").read_text())))
-    for path in (blog / "kubeconfig", tmp_path / "config"):
-        monkeypatch.setenv("KUBECONFIG", str(path))
-        assert find_current_context().authority == (blog / "pki/ca.crt").read_bytes()
+    assert kubectl_context.choose_data_dir("status", set(), default) == (default, "")
 
 
 def test_the_first_file_with_a_value_wins(blog, tmp_path, monkeypatch):
@@ -171,3 +171,13 @@ def test_the_default_cluster_does_not_silently_stand_in_for_another(blog, tmp_pa
         monkeypatch.setattr(os, "geteuid", lambda: 4242)
     assert "Using the default cluster, because kubectl's current context kubus-blog" in run("problems")[1]
     assert run("down")[0] == 2
+
+
+@pytest.mark.parametrize("is_named", [True, False])
+def test_the_exported_kubeconfig_of_a_purged_cluster_does_not_select_the_default_one(blog, monkeypatch, is_named):
+    purged = blog if is_named else create(blog.parents[1] / "elsewhere", 3).parent
+    monkeypatch.setenv("KUBECONFIG", str(purged / "kubeconfig"))
+    shutil.rmtree(purged)
+    assert "Using the default cluster, because" in run("status")[1]
+    status, output = run("down --purge --yes")
+    assert status == 2 and "Add --name default" in output
