@@ -1,6 +1,7 @@
 """TCP connections to Pods, which their kubelets open.
 
-A kubelet on this machine passes its socket to the API server. Any other kubelet relays the data over the message bus.
+A kubelet that the bus reaches over a Unix socket passes its connection to the API server. Any other kubelet, such as
+one in a network namespace of its own, relays the data over the bus.
 """
 
 import asyncio

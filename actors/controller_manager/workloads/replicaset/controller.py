@@ -76,9 +76,8 @@ class _ReplicaController[OwnerT: "ReplicaOwner"](Controller):
     def awaited_changes(self, key: str) -> float:
         if (owner := self.owners.get(key)) is None:
             return 0
-        return count_unsettled(
-            self.pods, owner, replicas_of(owner), (owner.get("status") or {}).get("readyReplicas") or 0
-        )
+        ready = status.get("readyReplicas") if (status := owner.get("status")) else 0
+        return count_unsettled(self.pods, owner, replicas_of(owner), ready or 0)
 
     def selector_of(self, owner: OwnerT) -> Selector:
         raise NotImplementedError
