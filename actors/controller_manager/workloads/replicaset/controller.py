@@ -74,10 +74,11 @@ class _ReplicaController[OwnerT: "ReplicaOwner"](Controller):
         return claimed.actions + actions
 
     def awaited_changes(self, key: str) -> float:
-        if (owner := self.owners.get(key)) is None:
+        owner: ReplicaOwner | None = self.owners.get(key)
+        if owner is None:
             return 0
-        ready = status.get("readyReplicas") if (status := owner.get("status")) else 0
-        return count_unsettled(self.pods, owner, replicas_of(owner), ready or 0)
+        ready = owner["status"].get("readyReplicas", 0) if "status" in owner else 0
+        return count_unsettled(self.pods, owner, replicas_of(owner), ready)
 
     def selector_of(self, owner: OwnerT) -> Selector:
         raise NotImplementedError
