@@ -113,6 +113,7 @@ not_run:
   '^ci.md#(Keep images|Replace helm)': Today's form, which runs, differs only in the releases of GitHub's actions.
   '^examples/go/kubustest/go.mod': Today's file differs only in the release of Go.
   '^ci.md#Dev containers': It downloads an image.
+  '^develop.md#Build\nFROM': Today's form, which runs, differs only in a further command of its RUN, for Tilt.
   '#Use Tilt': It is for Tilt. The tests of today's page use the same flags of `kubus image`.
   '\nkind: NetworkChaos': It is no object of the API. Today's tests pass it to `kubus chaos`.
   'backup-operator/go\.(mod|sum)': It compiles for minutes. The unit go-operator builds the example with it.
