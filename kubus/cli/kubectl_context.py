@@ -33,17 +33,17 @@ def choose_data_dir(command: str, given: set[str], default: Path) -> tuple[Path,
         return default, ""
     if (found := named_clusters.find_kubectl_cluster()) is None or found.data_dir == default:
         return default, ""
-    context, data_dir = f"kubectl's current context {found.context}", found.data_dir
+    context, data_dir = found
     if data_dir is None and (not is_data_dir(default) or is_being_purged(default)):
         return default, ""
     if command in STOPPING_OR_DELETING:
         choices = f"{named_clusters.selection_of(data_dir)} for that cluster, or " if data_dir else ""
         raise AmbiguousClusterError(
-            f"{context} is not the default cluster, and this command stops or deletes something. "
+            f"{context} does not belong to the default cluster, and this command stops or deletes something. "
             f"Add {choices}--name default for the default cluster."
         )
     if data_dir is None:
-        return default, f"Using the default cluster, because {context} is of none that `kubus list` shows."
+        return default, f"Using the default cluster, because {context} belongs to none that `kubus list` shows."
     if command == "up" and (given - RESUMING_OPTIONS or _is_running(data_dir)):
         return default, f"Starting the default cluster. Other commands use {context} until you change it."
     is_obvious = command != "up" and not is_data_dir(default)

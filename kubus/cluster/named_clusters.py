@@ -22,7 +22,7 @@ SELECTING_VARIABLES = ("KUBUS_DATA_DIR", "KUBUS_NAME")
 
 
 class KubectlCluster(NamedTuple):
-    context: str  # its name, or the path of a kubeconfig that was deleted with its cluster
+    source: str  # what selects the cluster, as a phrase for messages
     data_dir: Path | None  # None if the cluster was deleted, is another user's or machine's, or has no name
 
 
@@ -71,9 +71,8 @@ def find_kubectl_cluster() -> KubectlCluster | None:
     from kubus.runtime.user_files.current_context import find_current_context
 
     if (context := find_current_context()) is None:
-        return next(
-            (KubectlCluster(str(path), None) for path in other_exported_kubeconfigs() if _is_purged(path)), None
-        )
+        purged = next(filter(_is_purged, other_exported_kubeconfigs()), None)
+        return KubectlCluster(f"the missing kubeconfig {purged}", None) if purged else None
     if not is_issued_by_kubus(context.authority):
         return None
     source = Path(os.path.realpath(context.source))  # DATA/kubeconfig is a link into a subdirectory
@@ -86,7 +85,7 @@ def find_kubectl_cluster() -> KubectlCluster | None:
     ]
     server = f"server: {context.server}\n".encode()
     found = max(same, key=lambda path: server in _read_own_file(path, "kubeconfig"), default=None)
-    return KubectlCluster(context.name, found)
+    return KubectlCluster(f"kubectl's current context {context.name}", found)
 
 
 def other_exported_kubeconfigs() -> list[Path]:
