@@ -101,6 +101,7 @@ def test_survivors_of_a_large_collection_are_skipped_until_they_are_unfrozen(
 def test_frozen_garbage_is_freed_in_a_process_whose_heap_keeps_growing(untouched: None, monkeypatch) -> None:
     gc.freeze()
     python_gc.enable_adaptive_gc()
+    gc.collect()  # Python delays a full collection in proportion to the survivors of the last, in any earlier test
     survivor, living = Cycle(), [[] for _ in range(100_000)]
     frozen = weakref.ref(survivor)
     del survivor
