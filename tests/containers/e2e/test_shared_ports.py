@@ -133,10 +133,11 @@ def test_a_port_belongs_to_the_first_cluster_that_asks_until_it_stops(terminal: 
         kubectl("older", "replace --force -f app.yaml")
         kubectl("older", "wait --for condition=Ready pod/web --timeout 55s")
         assert {answer(*place) for place in places} == {"program"}
-        assert "host port 7000/TCP belongs to a program" in kubectl("older", CONFLICTS)
+        conflict = "host port 7000/TCP belongs to a program"
+        eventually(lambda: conflict in kubectl("older", CONFLICTS), "the next network check records an Event", 60)
         kubectl("older", "delete events --all")
         problems = terminal.type("! kubus problems --name older -n default")
-        assert "Pod default/web" in problems and "host port 7000/TCP belongs to a program" in problems
+        assert "Pod default/web" in problems and conflict in problems
         assert "Service default/web" in problems and "port 30080/TCP belongs to a program" in problems
         terminal.type("kubus problems --name older -n kube-public")
     eventually(lambda: {answer(*place) for place in places} == {"older"}, "the ports are free again", 60)
