@@ -8,7 +8,7 @@ operation that holds the GIL. A thread can therefore unpack all documents withou
 from collections.abc import Callable, Sequence
 from functools import cached_property
 from itertools import compress, count, pairwise
-from operator import attrgetter, ne, or_
+from operator import attrgetter, itemgetter, ne, or_
 
 from kubus.runtime.time_slice import Steps
 
@@ -20,11 +20,17 @@ MAX_VARIANTS = 4  # patterns of one length; equally long replicas can still be t
 # Packing waits for this many changes, because the first few documents of each workload only give the template.
 DOCUMENTS_PER_BATCH = 4096
 DOCUMENTS_PER_STEP = 4  # to pack without yielding; a document takes up to 2 ms
+# The longest `bytes` that Python's own allocator holds. A longer one would lie in the C heap between unpacked
+# documents, and would prevent their pages from being released.
+CHUNK_BYTES = 479
 _SEPARATOR = b'"'
 
+type Order = tuple[int, ...]  # for each gap of the template, the index of the distinct token that fills it
+type Parts = tuple[Order, *tuple[bytes, ...]]  # then the distinct tokens, joined with separators and cut into chunks
 
-def unpack(template: bytes, parts: bytes) -> bytes:
-    return template % tuple(parts.split(_SEPARATOR))
+
+def unpack(template: bytes, parts: Parts) -> bytes:
+    return template % itemgetter(*parts[0])(b"".join(parts[1:]).split(_SEPARATOR))
 
 
 def pack_in_steps[HolderT](
@@ -63,13 +69,13 @@ class _Pattern:
     def _gaps(self) -> list[int]:
         return [len(text) for text in self._shared_texts[:-1]]
 
-    def parts_of(self, document: bytes) -> bytes | None:
+    def own_tokens(self, document: bytes) -> list[bytes] | None:
         """Return the document's own tokens, or None if it does not fit. Finding all tokens would be much slower."""
-        parts, end, find = [], 0, (document + _SEPARATOR).find
+        own, end, find = [], 0, (document + _SEPARATOR).find
         for gap in self._gaps:
             start = end + gap
-            parts.append(document[start : (end := find(_SEPARATOR, start))])
-        return _SEPARATOR.join(parts) if self.template % tuple(parts) == document else None
+            own.append(document[start : (end := find(_SEPARATOR, start))])
+        return own if self.template % tuple(own) == document else None
 
     def narrowed(self, tokens: list[bytes]) -> _Pattern:
         """Return the pattern that these tokens fit too."""
@@ -81,17 +87,25 @@ class Packer:
 
     def __init__(self) -> None:
         self._patterns: dict[int, list[_Pattern]] = {}  # by the number of tokens; the most recently learned is first
+        self._orders: dict[Order, Order] = {}  # most replicas have the same one
 
-    def pack(self, document: bytes) -> tuple[bytes, bytes] | None:
+    def pack(self, document: bytes) -> tuple[bytes, Parts] | None:
         """Return the arguments of `unpack`, or None if the document does not fit the template of earlier ones."""
         if len(document) not in DOCUMENT_BYTES:
             return None
         limit_bytes = MAX_OWN_FRACTION * len(document)
         for pattern in self._patterns.get(document.count(_SEPARATOR) + 1, ()):
-            if (parts := pattern.parts_of(document)) is not None and len(parts) <= limit_bytes:
-                return pattern.template, parts
+            if (own := pattern.own_tokens(document)) is not None and len(_SEPARATOR.join(own)) <= limit_bytes:
+                return pattern.template, self._parts_of(own)
         self._learn(document.split(_SEPARATOR), limit_bytes)
         return None
+
+    def _parts_of(self, own: list[bytes]) -> Parts:
+        """Keep each token once, because a Pod repeats its times, addresses and volume names."""
+        indexes = dict(zip(dict.fromkeys(own), count(), strict=False))
+        order, text = tuple(map(indexes.__getitem__, own)), _SEPARATOR.join(indexes)
+        chunks = [text[start : start + CHUNK_BYTES] for start in range(0, len(text), CHUNK_BYTES)]
+        return self._orders.setdefault(order, order), *chunks
 
     def _learn(self, tokens: list[bytes], limit_bytes: float) -> None:
         """Narrow the closest pattern to what it has in common with these tokens, or add one if that is too little."""

@@ -1,6 +1,7 @@
 """Packed documents are unchanged for every reader, in the datastore and in the API server's cache."""
 
 import random
+import sys
 
 import msgspec
 import orjson
@@ -49,7 +50,18 @@ def test_replicas_share_one_template_and_keep_only_their_own_strings():
     packer = packing.Packer()
     packed = [packer.pack(replica(number)) for number in range(100)][2:]
     assert len({id(template) for template, _ in packed}) == 1
-    assert packed[-1][1] == b'{"pod-99'
+    assert packed[-1][1] == ((0, 1), b'{"pod-99')
+
+
+def test_a_repeated_string_is_kept_once_and_long_parts_avoid_the_c_heap():
+    packer, shared = packing.Packer(), "x" * 9000
+    documents = [orjson.dumps([shared, *[f"{number:600}", f"time-{number}"] * 3]) for number in range(10)]
+    packed = [packer.pack(document) for document in documents][2:]
+    assert [packing.unpack(*each) for each in packed] == documents[2:]
+    order, *chunks = packed[-1][1]
+    assert order is packed[0][1][0]
+    assert b"".join(chunks).count(b"time-9") == 1
+    assert [sys.getsizeof(chunk) for chunk in chunks] == [512, 163]  # CPython's own allocator holds up to 512 bytes
 
 
 def test_alternating_variants_of_the_same_length_each_get_a_template():

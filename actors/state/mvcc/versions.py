@@ -11,7 +11,7 @@ class PackedKeyValue(msgspec.Struct, frozen=True, gc=False):
 
     key: bytes
     template: bytes
-    parts: bytes
+    parts: packing.Parts
     create_revision: int
     mod_revision: int
     version: int

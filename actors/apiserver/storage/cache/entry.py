@@ -67,7 +67,7 @@ class Entry(msgspec.Struct, gc=False, eq=False):
     revision: int
     _traits: Traits | None = None
     _template: bytes = b""  # of a PackedEntry, whose layout must be the same
-    _parts: bytes = b""
+    _parts: packing.Parts = ((),)
 
     @classmethod
     def from_stored(cls, key: bytes, value: bytes, revision: int) -> Entry:
