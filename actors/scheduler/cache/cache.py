@@ -133,6 +133,7 @@ class SchedulerCache:
         if old is not None and old.node == pod.node and old.uid == pod.uid and _has_same_resource_usage(old, pod):
             self._clear_assumed_state(key)
             self._update_start_time(old, pod.started)
+            old.uid, old.name = pod.uid, pod.name  # equal, but the informer no longer keeps the earlier strings
             return False
         if old is not None:
             self.remove(key)
