@@ -1,7 +1,7 @@
 """TCP connections opened from inside another network namespace.
 
-A socket stays in the namespace of the thread that created it. A short-lived thread therefore enters the namespace,
-creates the socket and exits, so no thread has to switch back. The event loop then connects the socket.
+A socket stays in the namespace of the thread that created it. The event loop's thread therefore enters the namespace
+only to create the socket, and connects it afterwards.
 """
 
 import asyncio
@@ -12,7 +12,7 @@ from pathlib import Path
 
 from kubus.actors.kubelet.streaming.process import UnreachableError
 from kubus.runtime.stream_writes import send
-from kubus.runtime.system.network_namespace import create_socket_in_namespace
+from kubus.runtime.system.network_namespace import visit_namespace
 
 CONNECT_TIMEOUT_S = 10.0  # enough within one machine; upstream relies on TCP's two-minute timeout
 READ_BYTES = 128 * 1024  # per read; a connection buffers up to twice as much
@@ -29,11 +29,8 @@ async def connect_socket(namespace: Path | None, addresses: list[str], port: int
     for address in addresses:
         family = socket.AF_INET6 if ":" in address else socket.AF_INET
         try:
-            made = (
-                socket.socket(family, socket.SOCK_STREAM)
-                if namespace is None
-                else create_socket_in_namespace(namespace, family)
-            )
+            with visit_namespace(namespace) if namespace else contextlib.nullcontext():
+                made = socket.socket(family, socket.SOCK_STREAM)
         except OSError as error:
             raise UnreachableError(f"cannot enter the Pod's network namespace: {error.strerror}") from error
         made.setblocking(False)

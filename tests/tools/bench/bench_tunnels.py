@@ -1,4 +1,4 @@
-"""The proxy and port forwarding beside the real Kubernetes: python -m tests.tools.bench.bench_tunnels
+"""The proxy, port forwarding and exec beside the real Kubernetes: python -m tests.tools.bench.bench_tunnels
 
 Each system has its own control plane, kubelet and containerd, and one Pod with BusyBox's web server. They take turns in
 each round. The exit status is 1 if Kubus misses the target in any measurement. It needs root, and the programs that
@@ -26,7 +26,7 @@ from tests.tools.bench.connection import TIMEOUT_S, Connection
 from tests.tools.bench.figures import SHORT_ROUNDS, Figures, medians, rounded, sized
 
 TARGET_RATIO = 1.2  # of Kubus' time to that of Kubernetes
-REQUESTS, MEGABYTES, ROWS = sized((400, 150, 40_000), smoke=(5, 1, 100))
+REQUESTS, MEGABYTES, ROWS, KEYSTROKES = sized((400, 150, 40_000, 2500), smoke=(5, 1, 100, 5))
 MB = 1_000_000
 WEB_PORT, SINK_PORT = 8000, 8001
 ROW = '<li class="entry"><a href="/orders/17">Order</a> <em>shipped</em></li>'
@@ -60,6 +60,13 @@ class System:
                 yield "127.0.0.1", int(found[1])
             finally:
                 kubectl.kill()
+
+    def echo(self, count: int) -> int:
+        """Send single bytes to `cat`, each after the previous one has returned, and return how many came back."""
+        words, pipe = ["kubectl", self._option, "exec", "-i", "site", "--", "cat"], subprocess.PIPE
+        with subprocess.Popen(words, stdin=pipe, stdout=pipe, env=self._cluster.environment(), bufsize=0) as kubectl:
+            assert kubectl.stdin is not None and kubectl.stdout is not None
+            return sum(kubectl.stdin.write(b"k") and len(kubectl.stdout.read(1)) for _ in range(count))
 
 
 def fetch(address: tuple[str, int], file: str) -> int:
@@ -95,6 +102,7 @@ def measure(system: System) -> Figures:
         yield f"port-forward: download of {MEGABYTES} MB", milliseconds(lambda: fetch(address, "download"), size)
     with system.forwarded(SINK_PORT) as address:
         yield f"port-forward: upload of {MEGABYTES} MB", milliseconds(lambda: upload(address), size)
+    yield f"exec: {KEYSTROKES:,} round trips", milliseconds(lambda: system.echo(KEYSTROKES), KEYSTROKES)
 
 
 def figures() -> Figures:

@@ -31,6 +31,8 @@ class ExecFifos:
         self.stderr = "" if stdio.tty else str(folder / "stderr")
         self._is_wanted = {False: stdio.stdout, True: stdio.stderr}  # keyed by is_stderr
         self._outputs: dict[int, bool] = {}  # is_stderr by descriptor
+        self._ready: list[int] = []  # the outputs that may have data, in the order in which they are read
+        self._watched: set[int] = set()  # by the event loop, and also between reads, to save system calls
         self._input = -1
         self._opening: asyncio.Future[int] | None = None
         self._readable: asyncio.Future[None] | None = None  # while `read` waits
@@ -56,6 +58,7 @@ class ExecFifos:
             if path:
                 descriptor = os.open(path, os.O_RDONLY | os.O_NONBLOCK | os.O_CLOEXEC)
                 self._outputs[descriptor] = is_stderr
+                self._ready.append(descriptor)  # without a writer it is at EOF, which the event loop does not report
                 with contextlib.suppress(OSError):  # above the user's pipe memory limit, keep the default size
                     set_pipe_size(descriptor, PIPE_BUFFER_BYTES)
 
@@ -96,30 +99,42 @@ class ExecFifos:
 
     def _read_available_chunk(self) -> OutputChunk | None:
         """Return an available output chunk without waiting, and close outputs that are at EOF."""
-        for descriptor, is_stderr in list(self._outputs.items()):
+        for descriptor in self._outputs.keys() - self._watched:
+            self._loop.add_reader(descriptor, self._on_readable, descriptor)
+            self._watched.add(descriptor)
+        while self._ready:
+            descriptor = self._ready.pop(0)
             try:
                 data = os.read(descriptor, READ_BYTES)
             except BlockingIOError:
                 continue
-            if not data:
-                del self._outputs[descriptor]
-                os.close(descriptor)
-                continue
-            if len(self._outputs) > 1:  # alternate between the outputs
-                self._outputs[descriptor] = self._outputs.pop(descriptor)
-            return OutputChunk(data, is_stderr)
+            if len(data) == READ_BYTES:  # there may be more, but the other output comes first
+                self._ready.append(descriptor)
+            if data:
+                return OutputChunk(data, self._outputs[descriptor])
+            self._close_output(descriptor)
         return None
 
     async def _wait_readable(self) -> None:
-        ready = self._readable = self._loop.create_future()
-        descriptors = list(self._outputs)
-        for descriptor in descriptors:
-            self._loop.add_reader(descriptor, _resolve_future, ready)
-        try:
-            await ready
-        finally:
-            for descriptor in descriptors:
-                self._loop.remove_reader(descriptor)
+        self._readable = self._loop.create_future()
+        await self._readable
+
+    def _on_readable(self, descriptor: int) -> None:
+        if descriptor in self._ready:  # the reader is busy, and the event loop would spin
+            self._stop_watching(descriptor)
+        else:
+            self._ready.append(descriptor)
+        if self._readable is not None:
+            _resolve_future(self._readable)
+
+    def _stop_watching(self, descriptor: int) -> None:
+        self._loop.remove_reader(descriptor)
+        self._watched.discard(descriptor)
+
+    def _close_output(self, descriptor: int) -> None:
+        self._stop_watching(descriptor)
+        del self._outputs[descriptor]
+        os.close(descriptor)
 
     # -- input
 
@@ -178,11 +193,11 @@ class ExecFifos:
             os.close(await opening)  # the reader above unblocks the thread if the shim never opened stdin
             os.close(reader)
         self._close_input()
-        for descriptor in self._outputs:
+        self._ready.clear()
+        for descriptor in list(self._outputs):
             with contextlib.suppress(BlockingIOError):
                 os.read(descriptor, PIPE_BUFFER_BYTES)  # lets the shim finish its last write
-            os.close(descriptor)
-        self._outputs.clear()
+            self._close_output(descriptor)
         with contextlib.suppress(OSError):  # leftover FIFOs must not fail a command that has run
             deletion.remove_tree(self._folder, inside=self._folder.parent)
 

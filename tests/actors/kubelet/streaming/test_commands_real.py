@@ -379,7 +379,9 @@ def test_connection_reaches_a_port_inside_the_pod(node):
             container_id, ["/bin/sh", "-c", "echo hello from inside | nc -l -p 8099"], OUTPUTS
         )
         namespace = await driver.streams.network_namespace_path(sandbox_id)
+        own_namespace = os.readlink("/proc/thread-self/ns/net")
         connection = await connected(namespace, 8099)
+        assert os.readlink("/proc/thread-self/ns/net") == own_namespace
         assert await connection.read() == b"hello from inside\n"
         connection.close_write()
         connection.close()
