@@ -271,8 +271,9 @@ def test_a_snapshot_restores_the_volumes_and_images_of_all_containers(laptop: La
     keeps_data("w1")  # at new addresses
     laptop.type(purge)
     assert f"has the subnet {subnet}" in laptop.type(restore, status=1)
-    assert "was interrupted" in laptop.type("kubus up --detach", status=1)
-    laptop.type(f"docker network rm taken; {restore}")
+    again = "kubus snapshot restore --name default"  # kubectl's context belongs to the purged cluster
+    assert f"`{again}` into this cluster was interrupted" in laptop.type("kubus up --detach", status=1)
+    laptop.type(f"docker network rm taken; {again} cluster.snapshot")
     keeps_data("w1", "w2")
 
 
