@@ -13,6 +13,7 @@ LIMITS: dict[str, dict[str, float]] = {
     "kubus.actors.apiserver.customresources.definition": {"MAX_VALID_SPECS": CACHE_ENTRIES},
     "kubus.actors.apiserver.customresources.schema.rule_checks": {"MAX_CHECKED_SCHEMAS": CACHE_ENTRIES},
     "kubus.actors.apiserver.monitoring.denials": {"MAX_PODS": CACHE_ENTRIES},
+    "kubus.actors.apiserver.monitoring.former_secrets": {"MAX_BYTES": 1024},
     "kubus.actors.apiserver.resources.apply.tracking": {"MAX_CACHED_SPECS": CACHE_ENTRIES},
     "kubus.actors.apiserver.resources.prepare": {"UID_BATCH_SIZE": CACHE_ENTRIES},
     "kubus.actors.apiserver.resources.schema.memo": {"MAX_RESULTS": CACHE_ENTRIES},
