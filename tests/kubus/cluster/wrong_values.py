@@ -191,6 +191,8 @@ def command_lines(machine: Machine, chooser: random.Random):
                     if parameter.name == "cluster_name" or isinstance(parameter.type, click.Path):
                         continue  # that selects the other cluster on purpose, or names a new file
                     values = {"fork": ["other"], "node add": values[1::2]}.get(name, values)  # not a new, valid name
+                if name == "actor isolate" and kind == "linked":  # it waits for Ctrl-C if `node add` has used the name
+                    values = [f"{value}/" for value in values]
                 if name == "snapshot restore" and "--config" in parameter.opts:  # a valid one lets it do its job
                     values = [value for value in values if not value.endswith("cluster.json")]
                 for value in values if name == "down" else [chooser.choice(values)]:
