@@ -114,11 +114,11 @@ def test_changed_source_is_compiled_again_over_a_zstd_image(real_cluster: Cluste
     )
     assert real_cluster.kubus("image", "import", str(archive)).stdout == "docker.io/library/packed:1\n"
     try:
-        assert "\nresult: zstd first secret 2\n" in real_cluster.kubus(*build).stderr
+        assert "\n    result: zstd first secret 2\n" in real_cluster.kubus(*build).stderr
         (context / "source").write_text("second ")
         later = (context / "source").stat().st_mtime + 2  # the shell compares whole seconds
         os.utime(context / "source", (later, later))
-        assert "\nresult: zstd second secret 2\n" in real_cluster.kubus(*build).stderr
+        assert "\n    result: zstd second secret 2\n" in real_cluster.kubus(*build).stderr
     finally:
         real_cluster.kubus("image", "remove", "packed:1")
 

@@ -32,8 +32,9 @@ def terminal(shared_cluster: Cluster, tmp_path_factory: pytest.TempPathFactory) 
 
 def test_inline_kubectl_commands_work(terminal: Terminal):
     text = "".join(page.read_text() for page in PAGES)
-    looks = {" ".join(line.split()) for line in re.findall(r"`(kubectl (?:describe|get) [^`]+)`", text)}
-    assert "kubectl get componentstatuses" in looks
+    with_resource = re.findall(r"`(kubectl (?:describe|get) \w[^`]*)`", text)
+    looks = {" ".join(line.split()) for line in with_resource}
+    assert "kubectl get nodes" in looks
     for line in sorted(looks):
         terminal.type(line)
 
