@@ -62,7 +62,9 @@ def test_documented_examples_work(real_cluster: Cluster, tmp_path):
     try:
         for block in first_round:
             follow(terminal, block)
-        terminal.type("kubectl run site --image site:1 && kubectl wait --for condition=Ready pod/site")
+        terminal.type("kubectl run site --image site:1")
+        diagnose = "kubus trace pod/site; kubus call kubelet@w1 control.tasks"  # before the cleanup deletes the Pod
+        terminal.type(f"kubectl wait --for condition=Ready pod/site || {{ {diagnose}; false; }}")
         assert_only_a_new_build_restarts_the_deployment(terminal, rebuild)
         with terminal.following(watch) as output:
             eventually(lambda: "Watching site" in output(), "the first build has ended", 60)
